@@ -25,7 +25,7 @@
 //! | [`placement`] | Which servers own a slot, and how many servers the cluster needs |
 //! | [`protocol`] | The inputs and outputs of a shard: requests, messages between servers, and effects |
 //! | [`changes`] | Read-modify-writes as data, and the records that they store beside plain values |
-//! | [`membership`] | Which servers belong to the cluster, which of them are up, and which release they run |
+//! | [`membership`] | Which servers belong to the cluster, and which of them are up |
 //! | [`local`] | The data that this server holds: its replicas, and hints for other servers |
 //! | [`requests`] | The coordination of clients' requests: quorums, Paxos, listings and snapshots |
 //! | [`repair`] | Background work between owners: anti-entropy, rebuilds, moves of slots, and GC |

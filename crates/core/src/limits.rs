@@ -437,8 +437,6 @@ pub const GOSSIP_PULL_MS: u64 = 1_000;
 pub const GOSSIP_BYTES: Knob = knob!(GOSSIP_BYTES, 8 * 1024, 1_024..=2_048);
 /// Most members whose stale heartbeats an entry reports.
 pub const GOSSIP_SUSPECTS: usize = 32;
-/// Most numbers that an entry has about the load.
-pub const GOSSIP_LOADS: usize = 8;
 /// Shortest time between two changes of the load in an entry, in milliseconds.
 pub const GOSSIP_LOAD_MS: u64 = 5_000;
 /// Highest heartbeat. A counter above it is forged.

@@ -1,4 +1,4 @@
-//! Which servers belong to the cluster, which of them are up, and which release they run.
+//! Which servers belong to the cluster, and which of them are up.
 //!
 //! | module | contents |
 //! |---|---|

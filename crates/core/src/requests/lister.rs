@@ -19,7 +19,7 @@ use crate::{
         SCRUB_BYTES, SCRUB_RECORDS,
     },
     local::replica::{Context, IndexState, KeySummary, KnownFlushes, NameIndexes},
-    protocol::message::{Body, KeyCursor, KeyList, ListEnd},
+    protocol::message::{Body, KeyCursor, KeyList, ListEnd, Listed},
     protocol::request::{ListKind, ListScope},
     protocol::task::{KeyListRequest, Requester, Step},
     records::key::{self, Databases, Namespace, StoredKey},
@@ -34,10 +34,6 @@ use alloc::{
 };
 use bytes::Bytes;
 
-/// These bits are set in the listed digest of a typed value. So a key without them is a string, and `SCAN … TYPE` need not read it.
-/// One string in 65,536 has them by chance, which only costs a read.
-pub(crate) const TYPED_MARK: u64 = 0xffff << 48;
-
 /// A list that is being made.
 #[derive(Debug)]
 struct Listing {
@@ -49,8 +45,7 @@ struct Listing {
     /// How many slots were begun, and about how many keys they have.
     begun: usize,
     expected: u64,
-    /// Each key with the upper half of its record's digest.
-    keys: BTreeMap<(Point, Bytes), u64>,
+    keys: BTreeMap<(Point, Bytes), Listed>,
     bytes: usize,
     /// Keys from here on are left for the next list.
     upto: Option<Point>,
@@ -181,7 +176,7 @@ impl Lister {
         }
         let Listing { request, keys, next, upto, last, lacking, .. } =
             self.lists.remove(&number).expect("only a running list advances");
-        let keys = keys.into_iter().map(|((_, key), digest)| (key, digest)).collect();
+        let keys = keys.into_iter().map(|((_, key), listed)| (key, listed)).collect();
         let end = match (last, upto.or(next.map(Point::first))) {
             (Some(key), _) => ListEnd::More(KeyCursor::Last(key)),
             (None, Some(point)) => ListEnd::More(KeyCursor::Before(point)),
@@ -232,12 +227,6 @@ impl Lister {
         true
     }
 }
-
-/// Listed in place of the digest if only a read can tell whether the key exists.
-const NO_DIGEST: u64 = 0;
-
-/// Listed in place of the digest for a key of a namespace whose expiry is due, but not decided (rule R76).
-pub(crate) const OVERDUE_DIGEST: u64 = 1;
 
 fn full_page() -> PageLimit {
     PageLimit { records: SCRUB_RECORDS.get(), bytes: SCRUB_BYTES.get() }
@@ -298,19 +287,25 @@ impl Listing {
         let is_collectable = || {
             summary.expires_ms != u64::MAX && summary.collectable_from <= cx.watermarks(point.slot).watermark
         };
-        let digest = match &self.flushes {
+        let listed = match &self.flushes {
             KnownFlushes::Marker(marker) if marker.deletes_origin(key, Some(summary.origin)) => return,
-            KnownFlushes::Unknown => NO_DIGEST,
+            KnownFlushes::Unknown => Listed::Undecided,
             _ if cx.now.wall_ms < summary.expires_ms && !is_collectable() => {
-                summary.digest | if summary.is_typed { TYPED_MARK } else { 0 }
+                if summary.is_typed {
+                    Listed::Typed(summary.digest)
+                } else {
+                    Listed::String(summary.digest)
+                }
             }
-            _ if self.request.scope.kind == ListKind::Stored => NO_DIGEST,
+            _ if self.request.scope.kind == ListKind::Stored => Listed::Undecided,
             _ if is_collectable() => return,
-            _ if crate::requests::expiry::is_near_expiry(key, Some(summary.expires_ms), cx) => NO_DIGEST,
-            _ if cx.decides_expiry(key) => OVERDUE_DIGEST,
+            _ if crate::requests::expiry::is_near_expiry(key, Some(summary.expires_ms), cx) => {
+                Listed::Undecided
+            }
+            _ if cx.decides_expiry(key) => Listed::Overdue,
             _ => return,
         };
-        self.add(point, key, digest);
+        self.add(point, key, listed);
     }
 
     fn read_first_page(&self, stored: Slot, cx: &mut Context<'_>) -> JobId {
@@ -373,7 +368,7 @@ impl Listing {
         let Some(keys) = cx.undecided_keys(slot) else { return cx.layout.owners(slot).len() != EARLY_OWNERS };
         for key in keys {
             if let Some(point) = self.point_of(key, cx) {
-                self.add(point, key, NO_DIGEST);
+                self.add(point, key, Listed::Undecided);
             }
         }
         true
@@ -403,7 +398,7 @@ impl Listing {
             let Some(point) = self.point_of(key, cx) else { continue };
             if page.slot.keeps_hints() {
                 // Only a read can tell what the hints of a key amount to.
-                self.add(point, key, NO_DIGEST);
+                self.add(point, key, Listed::Undecided);
             } else if let Some(summary) = Record::decode(record.clone())
                 .ok()
                 .filter(|it| !self.flushes.marker().is_some_and(|marker| marker.deletes(key, it)))
@@ -415,10 +410,10 @@ impl Listing {
     }
 
     /// Adds a key, unless it is listed already.
-    fn add(&mut self, point: Point, key: &[u8], digest: u64) {
+    fn add(&mut self, point: Point, key: &[u8], listed: Listed) {
         self.keys.entry((point, Bytes::copy_from_slice(key))).or_insert_with(|| {
             self.bytes += key.len();
-            digest
+            listed
         });
         while self.keys.len() > LIST_KEYS.get() || self.bytes > LIST_BYTES.get() {
             self.defer_last_keys();

@@ -425,7 +425,9 @@ impl Machines {
     /// Handles pings and the search for stragglers, and passes on any other message.
     fn health_message(&mut self, from: MemberNumber, message: Message, cx: &mut Context<'_>) {
         match message.body {
-            Body::Snapshot(bytes) => self.snapshot_message((from, message.epoch, message.slot), bytes, cx),
+            Body::Snapshot { .. } => {
+                self.with_snapshots(cx, |snapshots, cx| snapshots.receive(from, message, cx))
+            }
             Body::Straggler(body) => stragglers::receive(&mut self.detector, (from, message.slot), body, cx),
             Body::Ping { sent_ms } => {
                 stragglers::announce(&self.detector, from, message.slot, cx);
@@ -502,7 +504,7 @@ impl Machines {
             }
             Body::Exchange(ask) if self.gc.is_fetch(ask.session()) => self.gc.peer_lost(peer, cx),
             Body::Exchange(ask) if !ask.is_answer() => self.comparer.peer_lost(peer, cx),
-            Body::Snapshot(bytes) => self.snapshots.unsent(peer, bytes),
+            Body::Snapshot { is_answer: false, round, .. } => self.snapshots.unsent(peer, *round),
             Body::Rounds(_) => self.gc.peer_lost(peer, cx),
             Body::Deliver { op, .. } if self.rebuilds.salvage_failed(*op, cx) => {}
             Body::Deliver { op, .. } => self.hints.delivery_failed(*op, peer, cx.now.mono_ms),

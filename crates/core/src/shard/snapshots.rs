@@ -2,14 +2,12 @@
 
 use super::{Machines, Shard};
 use crate::{
-    base::ids::{Epoch, MemberNumber},
     local::replica::Context,
     protocol::{outbox::Outbox, request::Ticket},
-    records::{slot::Slot, storage::Storage},
+    records::storage::Storage,
     requests::snapshot::{SnapshotQuery, SnapshotService},
     time::hlc::Now,
 };
-use bytes::Bytes;
 
 impl Shard {
     /// A client's question about a snapshot of a cell of this shard. The answer is the reply of an
@@ -29,16 +27,6 @@ impl Shard {
 }
 
 impl Machines {
-    #[cold]
-    pub(super) fn snapshot_message(
-        &mut self,
-        head: (MemberNumber, Epoch, Option<Slot>),
-        message: Bytes,
-        cx: &mut Context<'_>,
-    ) {
-        self.with_snapshots(cx, |snapshots, cx| snapshots.receive(head, message, cx));
-    }
-
     pub(super) fn with_snapshots(
         &mut self,
         cx: &mut Context<'_>,

@@ -163,7 +163,7 @@ fn run(seed: u64, bug: Bug) -> Result<bool, String> {
             if delays[link as usize] > 2 {
                 cluster
                     .queue
-                    .retain(|it| (it.0, it.1) != (sent.0, sent.1) || matches!(it.2.body, Body::Snapshot(_)));
+                    .retain(|it| (it.0, it.1) != (sent.0, sent.1) || matches!(it.2.body, Body::Snapshot { .. }));
             }
             if rng.u32(..100) >= loss {
                 cluster.queue.push_front(sent);

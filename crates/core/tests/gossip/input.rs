@@ -5,7 +5,9 @@ use clockwise_core::{
     base::ids::{Epoch, MemberNumber},
     limits::{GOSSIP_BYTES, HEARTBEATS},
     membership::gossip::{GossipOut, MemberState, Membership},
-    protocol::message::{Beat, GossipEntry, GossipMessage, GossipState, MemberProgress, Suspicion},
+    protocol::message::{
+        Beat, GossipEntry, GossipMessage, GossipState, MemberLoad, MemberProgress, Suspicion,
+    },
 };
 use fastrand::Rng;
 
@@ -115,7 +117,7 @@ fn arbitrary(rng: &mut Rng) -> GossipMessage {
             contents: GossipState {
                 epoch: Epoch(number(rng)),
                 layout: number(rng),
-                load: (0..rng.usize(0..10)).map(|_| number(rng)).collect(),
+                load: MemberLoad { ready: Epoch(number(rng)), report: number(rng), ..MemberLoad::default() },
                 suspects: (0..rng.usize(0..40))
                     .map(|_| Suspicion { member: MemberNumber(rng.u32(0..8)), beat: some_beat(rng) })
                     .collect(),

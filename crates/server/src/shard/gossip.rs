@@ -13,6 +13,7 @@ use clockwise_core::{
     membership::gossip::{Gossip, GossipConfig, GossipOut, Membership, Verdict},
     membership::layout_log::LayoutRecord,
     protocol::message::Fitness,
+    protocol::message::MemberLoad,
     records::slot::Slot,
 };
 use std::sync::Arc;
@@ -155,7 +156,7 @@ impl GossipHost {
                 is_near: dc(member) == dc(me),
                 process: gossip.written_by(member),
                 epoch: contents.map(|contents| contents.epoch).unwrap_or_default(),
-                condition: contents.and_then(|contents| contents.condition()),
+                condition: contents.and_then(|contents| contents.load.condition),
                 fitness: report.fitness,
                 has_backlog: report.backlog_slots > 0,
             }
@@ -170,7 +171,7 @@ impl GossipHost {
         for member in changed {
             let contents = self.gossip.as_ref().and_then(|gossip| gossip.contents(member));
             if let Some(contents) = contents {
-                driver.shared.layouts.note_ready(member, contents.ready());
+                driver.shared.layouts.note_ready(member, contents.load.ready);
                 driver.shared.book.hear(member, &contents.addresses);
                 driver.shared.store_addresses();
             }
@@ -217,11 +218,16 @@ impl GossipHost {
         driver.shared.store_addresses();
         let Some(gossip) = &mut self.gossip else { return };
         let load = driver.shared.metrics.load();
-        gossip.set_load([load.kept_bytes, load.disk_free_bytes, load.live_keys]);
-        gossip.set_hints(load.hints);
         let cool_down_ms = driver.shared.run_time.current().values.autoscale_cool_down_ms;
         self.own_load.measure(&load, cool_down_ms, driver.reading.now.mono_ms);
-        gossip.set_report(driver.shared.scaling.report(self.own_load.load()));
+        gossip.set_load(MemberLoad {
+            kept_bytes: load.kept_bytes,
+            disk_free_bytes: load.disk_free_bytes,
+            live_keys: load.live_keys,
+            hints: load.hints,
+            report: driver.shared.scaling.report(self.own_load.load()).encode(),
+            ..MemberLoad::default()
+        });
         driver.shared.membership.set(Arc::new(MembershipView::of(gossip, driver.reading.now.mono_ms)));
     }
 }

@@ -96,7 +96,7 @@ variants! {
         53 => Batch { round: u64, request: Boxed<BatchRequest> },
         54 => BatchAck { round: u64, answer: Boxed<BatchAnswer> },
         62 => ListNames { op: OpId, database: Database, names: Boxed<NameFilter> },
-        83 => Snapshot(message: Rest<{ crate::limits::SNAPSHOT_MESSAGE_BYTES }>),
+        83 => Snapshot { is_answer: bool, round: u64, content: Rest<{ crate::limits::SNAPSHOT_MESSAGE_BYTES }> },
         95 => Uses(message: Rest<{ clockwise_core::limits::USES_MESSAGE_BYTES }>),
     }
     by hand {

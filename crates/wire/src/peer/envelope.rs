@@ -7,7 +7,7 @@ use alloc::{format, vec::Vec};
 use bytes::{Buf, Bytes, BytesMut};
 
 /// The version of the protocol between servers. Servers link only if theirs is the same, so it rises with every change of a message.
-pub const PEER_VERSION: u8 = 2;
+pub const PEER_VERSION: u8 = 3;
 
 /// A message is longer than the limit of a frame; nothing was appended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

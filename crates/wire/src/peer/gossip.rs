@@ -9,11 +9,12 @@ use alloc::vec::Vec;
 use clockwise_core::{
     base::ids::{Epoch, MemberNumber},
     base::varint::{Malformed, Reader},
-    limits::{GOSSIP_LOADS, GOSSIP_SUSPECTS},
+    limits::GOSSIP_SUSPECTS,
     placement::layout::Addresses,
-    protocol::message::{Beat, GossipEntry, GossipMessage, GossipState, MemberProgress, Suspicion},
+    protocol::message::{
+        Beat, GossipEntry, GossipMessage, GossipState, MemberLoad, MemberProgress, Suspicion,
+    },
 };
-use smallvec::SmallVec;
 
 /// A [`GossipMessage`] that fills the rest of the frame. A message over the limit is refused before it is read, because
 /// no server sends one.
@@ -48,10 +49,13 @@ fields! {
     GossipState {
         epoch: Epoch,
         layout: Fixed<u64>,
-        load: List<u64, GOSSIP_LOADS, SmallVec<u64, GOSSIP_LOADS>>,
+        load: MemberLoad,
         addresses: Addresses,
         suspects: List<Suspicion, GOSSIP_SUSPECTS>,
     }
+}
+fields! {
+    MemberLoad { kept_bytes: u64, disk_free_bytes: u64, live_keys: u64, hints: u64, ready: Epoch, report: u64, condition: Option<u64> }
 }
 fields! { Suspicion { member: MemberNumber, beat: Beat } }
 fields! { Beat { generation: u32, heartbeat: u64 } }

@@ -8,7 +8,7 @@ use crate::limits::{LIST_KEYS, LIST_SLOTS};
 use alloc::vec::Vec;
 use clockwise_core::{
     base::varint::{Malformed, Reader},
-    protocol::message::{KeyCursor, KeyList, ListEnd},
+    protocol::message::{KeyCursor, KeyList, ListEnd, Listed},
     protocol::request::{ListKind, ListScope, NameFilter},
     records::counts::{DatabaseCounts, KeyTally},
     records::key::{Database, Databases},
@@ -49,10 +49,19 @@ fields! { NameFilter { prefix: Key, infix: Key, after: Key } }
 
 fields! {
     KeyList {
-        keys: List<(Key, Fixed<u64>), LIST_KEYS>,
+        keys: List<(Key, Listed), LIST_KEYS>,
         end: ListEnd<KeyCursor>,
         lacking: List<Slot, LIST_SLOTS>,
         tally: Option<Boxed<KeyTally>>,
+    }
+}
+
+variants! {
+    Listed {
+        0 => String(digest: Fixed<u64>),
+        1 => Typed(digest: Fixed<u64>),
+        2 => Undecided,
+        3 => Overdue,
     }
 }
 

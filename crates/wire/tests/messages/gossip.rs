@@ -3,9 +3,11 @@
 use super::{bytes, member, number};
 use clockwise_core::{
     base::ids::Epoch,
-    limits::{GOSSIP_LOADS, GOSSIP_SUSPECTS},
+    limits::GOSSIP_SUSPECTS,
     placement::layout::Addresses,
-    protocol::message::{Beat, GossipEntry, GossipMessage, GossipState, MemberProgress, Suspicion},
+    protocol::message::{
+        Beat, GossipEntry, GossipMessage, GossipState, MemberLoad, MemberProgress, Suspicion,
+    },
 };
 use fastrand::Rng;
 
@@ -43,7 +45,15 @@ fn entry(rng: &mut Rng) -> GossipEntry {
     let contents = GossipState {
         epoch: Epoch(number(rng)),
         layout: rng.u64(..),
-        load: some(rng, GOSSIP_LOADS, number).into(),
+        load: MemberLoad {
+            kept_bytes: number(rng),
+            disk_free_bytes: number(rng),
+            live_keys: number(rng),
+            hints: number(rng),
+            ready: Epoch(number(rng)),
+            report: number(rng),
+            condition: rng.bool().then(|| number(rng)),
+        },
         addresses: Addresses {
             peer: address(rng),
             cluster: address(rng),

@@ -10,7 +10,7 @@ use clockwise_core::{
     placement::layout::Addresses,
     protocol::message::{
         AcceptedRecord, BallotMessage, BallotStep, Body, Delivered, KeyCursor, KeyList, LayoutMessage,
-        ListEnd, Message, OpId, ProposalNumber, ReadVerdict, RepairVerdict, Stamp, StampedRecord,
+        ListEnd, Listed, Message, OpId, ProposalNumber, ReadVerdict, RepairVerdict, Stamp, StampedRecord,
         StragglerMessage, Vote, Waits, WriteVerdict,
     },
     protocol::request::{
@@ -413,12 +413,17 @@ fn list_end<T>(rng: &mut Rng, cursor: impl Fn(&mut Rng) -> T) -> ListEnd<T> {
     if rng.bool() { ListEnd::More(cursor(rng)) } else { ListEnd::Complete }
 }
 
+fn listed(rng: &mut Rng) -> Listed {
+    let digest = rng.u64(..);
+    [Listed::String(digest), Listed::Typed(digest), Listed::Undecided, Listed::Overdue][rng.usize(..4)]
+}
+
 fn key_list(rng: &mut Rng, counts: bool) -> KeyList {
     let tally =
         counts.then(|| KeyTally { bytes: number(rng), digest: Some(rng.u128(..)), ..KeyTally::default() });
     KeyList {
         tally: tally.filter(|_| rng.bool()).map(Box::new),
-        keys: (0..rng.usize(..5)).map(|_| (key(rng), rng.u64(..))).collect(),
+        keys: (0..rng.usize(..5)).map(|_| (key(rng), listed(rng))).collect(),
         end: list_end(rng, |rng| KeyCursor::Before(point(rng))),
         lacking: (0..rng.usize(..3)).map(|_| slot(rng)).collect(),
     }

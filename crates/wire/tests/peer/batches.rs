@@ -55,7 +55,7 @@ fn encode(messages: &[Message]) -> Vec<u8> {
 /// A valid envelope around the bytes of messages.
 fn envelope(messages: &[u8]) -> Vec<u8> {
     let length = (22 + messages.len() as u32).to_le_bytes();
-    let bytes = [&length[..], &[2, 35], &TAG.to_le_bytes(), &3u64.to_le_bytes(), messages].concat();
+    let bytes = [&length[..], &[3, 35], &TAG.to_le_bytes(), &3u64.to_le_bytes(), messages].concat();
     [&bytes[..], &crc32c::crc32c(&bytes).to_le_bytes()].concat()
 }
 

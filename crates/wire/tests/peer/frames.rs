@@ -218,7 +218,7 @@ fn fragments_join_to_exactly_one_message() {
         for bytes in whole.chunks(length) {
             let mut out = Vec::new();
             encode_fragment(bytes, TAG, &mut out);
-            let golden = [&[14 + bytes.len() as u8, 0, 0, 0, 2, 76], &TAG.to_le_bytes()[..], bytes].concat();
+            let golden = [&[14 + bytes.len() as u8, 0, 0, 0, 3, 76], &TAG.to_le_bytes()[..], bytes].concat();
             assert_eq!(out[..out.len() - 4], golden);
             let Ok(Some(Frame::Fragment(fragment))) = parser.next(&mut out[..].into()) else {
                 panic!("{out:?}")

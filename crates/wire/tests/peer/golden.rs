@@ -5,8 +5,8 @@ use clockwise_core::{
     base::ids::{Epoch, MemberNumber},
     placement::layout::Addresses,
     protocol::message::{
-        Beat, Body, GossipEntry, GossipMessage, GossipState, KeyCursor, KeyList, ListEnd, MemberProgress,
-        Message, OpId, RoundStep, Stamp, Suspicion,
+        Beat, Body, GossipEntry, GossipMessage, GossipState, KeyCursor, KeyList, ListEnd, Listed, MemberLoad,
+        MemberProgress, Message, OpId, RoundStep, Stamp, Suspicion,
     },
     protocol::request::{Level, Need, Op, Request},
     records::point::{POINT_HASH_BITS, Point},
@@ -24,12 +24,12 @@ use fastrand::Rng;
 #[test]
 fn frames_of_every_kind_keep_their_bytes() {
     let expected: [u32; messages::KINDS as usize] = [
-        0x6339b45a, 0x24373db3, 0x4d5b4923, 0x5cc7f414, 0x2440d757, 0x95f9da27, 0x722f4969, 0x40f66b97,
-        0x4dfba288, 0x9eecb9c8, 0xa648158f, 0x91c4dbe7, 0x25212872, 0x8d74276d, 0x171b5330, 0x9836f60b,
-        0xf82c84ae, 0xac504845, 0xe5245497, 0x0379e3b5, 0xcb270d84, 0xaa137c64, 0x348f2598, 0x28c856be,
-        0xbcb15d53, 0x448a1f19, 0x78e2b4d9, 0x308ff5de, 0xed32833d, 0x8778df63, 0x16b47dc6, 0xb058c9a9,
-        0x86972f89, 0x7bf9c237, 0x88ef5728, 0xe17a1c45, 0x4bab0810, 0x39e647d6, 0x093eb2a7, 0x78e2b4d9,
-        0x09add8e6, 0x13b669b0, 0x3cea6a98, 0x3da7326f, 0xe985cee3, 0xe1b9f542,
+        0x3e732670, 0xf25834e4, 0x5b4098b4, 0x63029b95, 0x0be62fb6, 0x1d7ea5ef, 0x72d4d763, 0x1ee40d59,
+        0x70e77914, 0x3fe68757, 0x5d0340d4, 0x6a8f8ebc, 0x6a003532, 0xdca5ae92, 0x5e3f8695, 0xf7746acd,
+        0xc913c46b, 0xa780796c, 0xf9f54a78, 0xfdfac9e7, 0xd7891e7c, 0xdf8681d9, 0x8bfda2ac, 0x4edae521,
+        0xe32be5af, 0x3bb2d9b6, 0x0089e72b, 0xc42c22e7, 0xd6dc669e, 0x9e8133d8, 0x29ce35c4, 0x1d2e9223,
+        0xe580c2d9, 0xcd46be96, 0xd61a2b2b, 0xf883f0fe, 0x4ba3ed16, 0x8f593b77, 0x4f135223, 0x0089e72b,
+        0x0b814d10, 0x66802658, 0x8a551639, 0x359b58d6, 0x72eaf652, 0x800f8c91,
     ];
     let checksum = |kind| {
         let mut rng = Rng::with_seed(12);
@@ -87,7 +87,7 @@ fn levels_keep_their_bytes() {
 #[test]
 fn golden_frames() {
     let expected = [
-        &[29, 0, 0, 0, 2, 16][..],
+        &[29, 0, 0, 0, 3, 16][..],
         &[0xef, 0xcd, 0xab, 0x89, 0x67, 0x45, 0x23, 0x01],
         &[8, 7, 6, 5, 4, 3, 2, 1],
         &[0xff, 0xff, 0],
@@ -177,12 +177,12 @@ fn golden_lists() {
     let keys = clockwise_core::records::counts::DatabaseCounts::new(&[0, 300, 0]);
     assert_eq!(body(Body::CountAck { op: OpId(258), keys }), (15, [&op[..], &[2, 0, 0xac, 2]].concat()));
     let list = KeyList {
-        keys: vec![("ab".into(), 5)],
+        keys: vec![("ab".into(), Listed::Typed(5)), ("c".into(), Listed::Undecided)],
         end: ListEnd::More(KeyCursor::Before(from)),
         lacking: vec![last],
         tally: None,
     };
-    let keys = [1, 2, b'a', b'b', 5, 0, 0, 0, 0, 0, 0, 0];
+    let keys = [2, 2, b'a', b'b', 1, 5, 0, 0, 0, 0, 0, 0, 0, 1, b'c', 2];
     let content = [&op[..], &[1], &keys, &[1, 0], &point, &[1, 0xa6, 0x2f, 0]].concat();
     assert_eq!(body(Body::ListAck { op: OpId(258), list: Some(list) }), (29, content));
     assert_eq!(body(Body::ListAck { op: OpId(258), list: None }), (29, [&op[..], &[0]].concat()));
@@ -317,13 +317,22 @@ fn golden_gossip() {
     let contents = GossipState {
         epoch: Epoch(3),
         layout: 0x0102_0304_0506_0708,
-        load: [1, 300].into_iter().collect(),
+        load: MemberLoad {
+            kept_bytes: 1,
+            disk_free_bytes: 300,
+            live_keys: 2,
+            hints: 3,
+            ready: Epoch(4),
+            report: 5,
+            condition: Some(6),
+        },
         addresses: Addresses { peer: "a:1".into(), ..Addresses::default() },
         suspects: vec![Suspicion { member: MemberNumber(6), beat }],
     };
     let entry = GossipEntry { member, written: beat, contents };
     let written = [
-        &[5, 2, 0xac, 2, 3, 8, 7, 6, 5, 4, 3, 2, 1, 2, 1, 0xac, 2][..],
+        &[5, 2, 0xac, 2, 3, 8, 7, 6, 5, 4, 3, 2, 1][..],
+        &[1, 0xac, 2, 2, 3, 4, 5, 1, 6],
         &[3, b'a', b':', b'1', 0, 0, 0, 1, 6, 2, 0xac, 2],
     ]
     .concat();
@@ -343,7 +352,8 @@ fn a_message_about_uses_keeps_its_bytes() {
 
 #[test]
 fn a_message_about_a_snapshot_keeps_its_bytes() {
-    let message = Message { body: Body::Snapshot(b"\x01\x07ab"[..].into()), ..ping() };
+    let message =
+        Message { body: Body::Snapshot { is_answer: true, round: 7, content: "ab".into() }, ..ping() };
     let bytes = frame(&message);
     assert!(bytes[5] == 83 && bytes[..bytes.len() - 4].ends_with(b"\x01\x07ab"), "{bytes:?}");
     assert!(message.is_answer());

@@ -91,7 +91,7 @@ fn every_handshake_step_is_decoded_as_encoded() {
 fn golden_hello() {
     let mut bytes = Vec::new();
     encode_handshake(&Handshake::Hello(hello()), &mut bytes).unwrap();
-    let mut expected = vec![113, 0, 0, 0, 2, 0xF0];
+    let mut expected = vec![113, 0, 0, 0, 3, 0xF0];
     expected.extend_from_slice(&[0xc1; 16]);
     expected.extend_from_slice(&[0xd2; 20]);
     expected.extend_from_slice(&[0xe3; 32]);
@@ -142,8 +142,8 @@ fn a_long_reason_is_shortened_and_has_no_line_breaks() {
 #[test]
 fn golden_steps_and_marks_for_tls() {
     for (step, expected) in [
-        (Handshake::UseTls, vec![6, 0, 0, 0, 2, 0xFA]),
-        (Handshake::ExtraProof([7; 32]), [&[38, 0, 0, 0, 2, 0xF9][..], &[7; 32]].concat()),
+        (Handshake::UseTls, vec![6, 0, 0, 0, 3, 0xFA]),
+        (Handshake::ExtraProof([7; 32]), [&[38, 0, 0, 0, 3, 0xF9][..], &[7; 32]].concat()),
     ] {
         let mut bytes = Vec::new();
         encode_handshake(&step, &mut bytes).unwrap();
@@ -184,7 +184,7 @@ fn golden_proofs_of_secrets() {
     for (extra, length) in [(None, 46), (Some([2; 32]), 78)] {
         let (proofs, mut bytes) = (SecretProofs { main: [1; 32], extra }, Vec::new());
         proofs.encode(7, &mut bytes);
-        let mut expected = [&[length, 0, 0, 0, 2, 0xE0, 7, 0, 0, 0, 0, 0, 0, 0][..], &[1; 32]].concat();
+        let mut expected = [&[length, 0, 0, 0, 3, 0xE0, 7, 0, 0, 0, 0, 0, 0, 0][..], &[1; 32]].concat();
         expected.extend(extra.iter().flatten());
         assert_eq!(bytes[..bytes.len() - 4], expected);
         assert_eq!(FrameParser::new(7).next(&mut bytes[..].into()), Ok(Some(Frame::Proofs(proofs))));

@@ -91,7 +91,7 @@ tolerations:
 
 {{/* `PEER_VERSION` of the program. Pods with different versions do not link, and so must restart together. */}}
 {{- define "clockwise.peerProtocol" -}}
-2
+3
 {{- end -}}
 
 {{/* What all containers share. */}}

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     base::ids::MemberNumber,
-    limits::{GOSSIP_BYTES, GOSSIP_LOADS, GOSSIP_PULL_MS, GOSSIP_SUSPECTS, HEARTBEATS, NAME_BYTES},
+    limits::{GOSSIP_BYTES, GOSSIP_PULL_MS, GOSSIP_SUSPECTS, HEARTBEATS, NAME_BYTES},
     protocol::message::{FRAME_BYTES, member_bytes},
 };
 use alloc::vec::Vec;
@@ -272,11 +272,10 @@ fn is_valid(mark: &MemberProgress) -> bool {
 }
 
 fn is_within_caps(entry: &GossipEntry) -> bool {
-    let GossipState { addresses, load, suspects, .. } = &entry.contents;
+    let GossipState { addresses, suspects, .. } = &entry.contents;
     let texts = [&addresses.peer, &addresses.cluster, &addresses.plain, &addresses.http];
     entry.written.heartbeat <= HEARTBEATS
         && entry.written.generation > 0
-        && load.len() <= GOSSIP_LOADS
         && suspects.len() <= GOSSIP_SUSPECTS
         && texts.iter().all(|text| text.len() <= NAME_BYTES)
 }

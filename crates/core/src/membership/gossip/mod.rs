@@ -25,10 +25,10 @@ pub use view::{MemberState, MemberView};
 use crate::{
     base::ids::{Epoch, MemberNumber},
     base::random::Random,
-    limits::{GOSSIP_LOAD_MS, GOSSIP_LOADS, GOSSIP_STALL_MS, HEARTBEATS},
+    limits::{GOSSIP_LOAD_MS, GOSSIP_STALL_MS, HEARTBEATS},
     membership::layout_log::LayoutRecord,
-    placement::{layout::Addresses, scale::ScaleReport},
-    protocol::message::{CONDITION, HINTS, READY, REPORT, first_load},
+    placement::layout::Addresses,
+    protocol::message::MemberLoad,
 };
 use alloc::vec::Vec;
 use known::KnownMember;
@@ -102,8 +102,8 @@ pub struct Gossip {
     digest: u64,
     /// All members including this server, by number.
     members: Vec<KnownMember>,
-    /// This server's load, as it will be gossiped: see [`GossipState::load`].
-    load: SmallVec<u64, GOSSIP_LOADS>,
+    /// This server's load, as it will be gossiped.
+    load: MemberLoad,
     load_due_ms: u64,
     pull_due_ms: u64,
     random: Random,
@@ -124,7 +124,7 @@ impl Gossip {
             epoch: Epoch(0),
             digest: 0,
             members: Vec::new(),
-            load: first_load(),
+            load: MemberLoad::default(),
             load_due_ms: 0,
             pull_due_ms: 0,
             cursor: 0,
@@ -156,34 +156,22 @@ impl Gossip {
 
     /// This server has done its part for a layout change, under the record of this epoch.
     pub fn set_ready(&mut self, epoch: Epoch) {
-        self.load[READY] = epoch.0;
+        self.load.ready = epoch;
     }
 
     /// Each member with the last epoch for which it has reported ready.
     pub fn reports(&self) -> impl Iterator<Item = (MemberNumber, Epoch)> + '_ {
-        self.members.iter().map(|known| (known.member, known.contents.ready()))
+        self.members.iter().map(|known| (known.member, known.contents.load.ready))
     }
 
-    /// Sets this server's load: bytes stored, bytes free on the disk, and keys.
-    pub fn set_load(&mut self, load: [u64; READY]) {
-        self.load[..READY].copy_from_slice(&load);
+    /// Sets this server's figures, except the two that have their own methods.
+    pub fn set_load(&mut self, load: MemberLoad) {
+        self.load = MemberLoad { ready: self.load.ready, condition: self.load.condition, ..load };
     }
 
-    /// Sets how many hints this server holds. Operators need that number if the server dies.
-    pub fn set_hints(&mut self, hints: u64) {
-        self.load[HINTS] = hints;
-    }
-
-    /// Sets this server's report for automatic scaling.
-    pub fn set_report(&mut self, report: ScaleReport) {
-        self.load[REPORT] = report.encode();
-    }
-
-    /// Sets [`GossipState::condition`]. Unlike the rest of the load, a new value goes out with the next heartbeat.
+    /// Sets [`MemberLoad::condition`]. A new value goes out with the next heartbeat.
     pub fn set_condition(&mut self, condition: u64) {
-        if self.load.get(CONDITION) != Some(&condition) {
-            self.load.resize(CONDITION + 1, 0);
-            self.load[CONDITION] = condition;
+        if self.load.condition.replace(condition) != Some(condition) {
             self.load_due_ms = 0;
         }
     }
@@ -233,7 +221,7 @@ impl Gossip {
         let starts = self.config.starts;
         let Some(own) = self.index_of(self.config.me) else { return };
         let contents = &self.members[own].contents;
-        let is_ready = contents.ready().0 != self.load[READY];
+        let is_ready = contents.load.ready != self.load.ready;
         let load_due = is_ready || now_ms >= self.load_due_ms && contents.load != self.load;
         let fresh = self.members[own].written.generation != starts;
         let own = &mut self.members[own];
@@ -252,7 +240,7 @@ impl Gossip {
         }
         if load_due || fresh {
             self.load_due_ms = now_ms + GOSSIP_LOAD_MS;
-            own.contents.load = self.load.clone();
+            own.contents.load = self.load;
         }
         own.contents.epoch = self.epoch;
         own.contents.layout = self.digest;

@@ -85,7 +85,7 @@ impl ScaleReport {
         parts.fold((0, 0), |(all, at), (value, bits)| (all | value << at, at + bits)).0
     }
 
-    /// Reads the number. Bits that this version does not know are ignored.
+    /// The reverse of [`ScaleReport::encode`].
     pub fn decode(mut number: u64) -> ScaleReport {
         let mut take = |bits: u32| {
             let value = (number & ((1 << bits) - 1)) as u32;

@@ -7,11 +7,10 @@
 
 use crate::{
     base::ids::{Epoch, MemberNumber},
-    limits::{GOSSIP_BYTES, GOSSIP_LOADS, GOSSIP_SUSPECTS, NAME_BYTES},
-    placement::{layout::Addresses, scale::ScaleReport},
+    limits::{GOSSIP_BYTES, GOSSIP_SUSPECTS, NAME_BYTES},
+    placement::layout::Addresses,
 };
 use alloc::vec::Vec;
-use smallvec::SmallVec;
 
 /// A member's logical clock. Ordered by process first, then by heartbeat.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
@@ -50,49 +49,31 @@ pub struct GossipState {
     pub epoch: Epoch,
     /// A hash of that layout.
     pub layout: u64,
-    /// Bytes stored, bytes free on the disk, keys, [`GossipState::ready`], [`GossipState::report`], hints, and
-    /// [`GossipState::condition`].
-    pub load: SmallVec<u64, GOSSIP_LOADS>,
+    /// Its figures.
+    pub load: MemberLoad,
     /// Its addresses.
     pub addresses: Addresses,
     /// Heartbeats that have been stalled for too long, by member.
     pub suspects: Vec<Suspicion>,
 }
 
-/// The index of [`GossipState::ready`] in the load.
-pub(crate) const READY: usize = 3;
-
-/// The index of [`GossipState::report`] in the load.
-pub(crate) const REPORT: usize = READY + 1;
-
-/// The index of the server's hint count in the load.
-pub(crate) const HINTS: usize = REPORT + 1;
-
-/// The index of [`GossipState::condition`] in the load.
-pub(crate) const CONDITION: usize = HINTS + 1;
-
-const _: () = assert!(CONDITION < GOSSIP_LOADS);
-
-/// The load of a server that has just started.
-pub(crate) fn first_load() -> SmallVec<u64, GOSSIP_LOADS> {
-    SmallVec::from([0; HINTS + 1])
-}
-
-impl GossipState {
-    /// The last epoch in which the server has done its part of a layout change, so that the change can continue.
-    pub fn ready(&self) -> Epoch {
-        Epoch(self.load.get(READY).copied().unwrap_or(0))
-    }
-
-    /// What keeps the server from serving as an owner, for health checks.
-    pub fn condition(&self) -> Option<u64> {
-        self.load.get(CONDITION).copied()
-    }
-
-    /// The report for automatic scaling.
-    pub fn report(&self) -> ScaleReport {
-        ScaleReport::decode(self.load.get(REPORT).copied().unwrap_or(0))
-    }
+/// The figures of a server. They change often, so an entry takes them only every [`GOSSIP_LOAD_MS`](crate::limits::GOSSIP_LOAD_MS).
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct MemberLoad {
+    /// Bytes stored.
+    pub kept_bytes: u64,
+    /// Bytes free on the disk.
+    pub disk_free_bytes: u64,
+    /// Keys that have a value.
+    pub live_keys: u64,
+    /// The hints that the server holds. Operators need that number if the server dies.
+    pub hints: u64,
+    /// The last epoch in which the server has done its part of a layout change, so that the change can continue. Sent at once.
+    pub ready: Epoch,
+    /// The encoded [`ScaleReport`](crate::placement::scale::ScaleReport).
+    pub report: u64,
+    /// What keeps the server from serving as an owner, for health checks. Sent at once. `None`: the server has not checked yet.
+    pub condition: Option<u64>,
 }
 
 /// The entry of a member. Only the member itself writes it.
@@ -138,7 +119,7 @@ const BEAT_BYTES: usize = 5 + 10;
 const ENTRY_BYTES: usize = MEMBER_BYTES
     + BEAT_BYTES
     + (10 + 8)
-    + (1 + 10 * GOSSIP_LOADS)
+    + (1 + 10 * 7)
     + 4 * (2 + NAME_BYTES)
     + (1 + GOSSIP_SUSPECTS * (MEMBER_BYTES + BEAT_BYTES));
 
@@ -167,13 +148,15 @@ impl GossipEntry {
     pub(crate) fn bytes(&self) -> usize {
         let GossipState { epoch, layout: _, load, addresses, suspects } = &self.contents;
         let Addresses { peer, cluster, plain, http } = addresses;
+        let MemberLoad { kept_bytes, disk_free_bytes, live_keys, hints, ready, report, condition } = *load;
+        let figures = [kept_bytes, disk_free_bytes, live_keys, hints, ready.0, report];
         let texts = [peer, cluster, plain, http];
         member_bytes(self.member)
             + beat_bytes(self.written)
             + varint_bytes(epoch.0)
             + 8
             + 1
-            + load.iter().map(|&load| varint_bytes(load)).sum::<usize>()
+            + figures.into_iter().chain(condition).map(varint_bytes).sum::<usize>()
             + texts.iter().map(|text| varint_bytes(text.len() as u64) + text.len()).sum::<usize>()
             + 1
             + suspects.iter().map(|s| member_bytes(s.member) + beat_bytes(s.beat)).sum::<usize>()

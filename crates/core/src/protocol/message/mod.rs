@@ -22,9 +22,9 @@ pub use batch::{
     KeysReport, Purpose, SlotCheck, SlotVerdict,
 };
 pub use borrowed::{BodyRef, MessageRef, OpRef};
-pub use gossip::{Beat, GossipEntry, GossipMessage, GossipState, MemberProgress, Suspicion};
-pub(crate) use gossip::{CONDITION, FRAME_BYTES, HINTS, READY, REPORT, first_load, member_bytes};
-pub use keys::{KeyCursor, KeyList};
+pub use gossip::{Beat, GossipEntry, GossipMessage, GossipState, MemberLoad, MemberProgress, Suspicion};
+pub(crate) use gossip::{FRAME_BYTES, member_bytes};
+pub use keys::{KeyCursor, KeyList, Listed};
 pub use layout_log::{AcceptedRecord, BallotMessage, BallotStep, LayoutMessage, ProposalNumber};
 pub use rounds::RoundStep;
 pub use straggler::{Fitness, FitnessReport, Reach, StragglerMessage, Waits};
@@ -132,10 +132,10 @@ impl Message {
                 | Body::Wake { .. }
                 | Body::Pong { .. }
                 | Body::Drained
+                | Body::Snapshot { is_answer: true, .. }
                 | Body::Straggler(StragglerMessage::Waits(_) | StragglerMessage::Avoid { .. })
                 | Body::Straggler(StragglerMessage::Reach(_) | StragglerMessage::Verdict { .. })
         ) || matches!(&self.body, Body::Exchange(exchange) if exchange.is_answer())
-            || matches!(&self.body, Body::Snapshot(bytes) if bytes.starts_with(&[1]))
     }
 }
 
@@ -496,8 +496,15 @@ pub enum Body {
     Script(Bytes),
     /// A message about the users and settings of the cluster, which the crate `policy` encodes. Valid under any layout.
     Policy(Bytes),
-    /// A question (first byte 0) or an answer (1) about a [snapshot](crate::requests::snapshot).
-    Snapshot(Bytes),
+    /// A question or an answer about a [snapshot](crate::requests::snapshot).
+    Snapshot {
+        /// False for the question.
+        is_answer: bool,
+        /// Identifies the question. The answer returns it unchanged.
+        round: u64,
+        /// The encoded query or answer.
+        content: Bytes,
+    },
     /// Which keys were used, for LRU and LFU (rule R95). Valid under any layout.
     Uses(Bytes),
     /// Published messages, or a question or an answer about subscriptions, which the crate `server` encodes. The slot stands

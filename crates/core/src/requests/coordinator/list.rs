@@ -16,13 +16,13 @@ use crate::{
     base::{ids::MemberNumber, small_sort::SmallSort},
     limits::{LIST_KEYS, LIST_READS},
     local::replica::Context,
-    protocol::message::{Body, KeyList, OpId},
+    protocol::message::{Body, KeyList, Listed, OpId},
     protocol::request::{KeyPage, Level, ListKind, ListRequest, Op, Outcome, Rejected, Request},
     protocol::task::{KeyListRequest, Members, Requester, Step},
     records::key::Databases,
     records::{point::Point, slot::Slot},
     requests::expiry::{asks_proposer, needs_tombstone},
-    requests::lister::{NAMESPACE_PAGE_KEYS, OVERDUE_DIGEST, TYPED_MARK, following},
+    requests::lister::{NAMESPACE_PAGE_KEYS, following},
 };
 use alloc::{collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
@@ -343,8 +343,8 @@ fn sources(list: &ListOp, level: Level, is_starting: bool, late: &LateListers, c
     if waits { Sources::Asked } else { Sources::Known { first_gap: gap } }
 }
 
-/// The servers that have listed a key, each with the digest of its record.
-type Holders = SmallVec<(MemberNumber, u64), 3>;
+/// The servers that have listed a key, each with what it has.
+type Holders = SmallVec<(MemberNumber, Listed), 3>;
 
 /// Compares the lists in all slots before `gap`. Returns the keys of which enough owners have the same record, and those that must be
 /// read. A page without `next` is complete for all its slots.
@@ -355,11 +355,11 @@ fn compare(list: &ListOp, level: Level, gap: Option<Slot>, cx: &Context<'_>) -> 
     let only_point = list.request.names.as_ref().map(|_| list.request.from);
     let mut found: BTreeMap<(Point, &Bytes), Holders> = BTreeMap::new();
     for (member, list) in &list.lists {
-        for (key, digest) in &list.keys {
+        for (key, listed) in &list.keys {
             let point = only_point.unwrap_or_else(|| Point::of(&cx.layout.spec().digest_key, key));
             let is_before = upto.is_none_or(|upto| point < upto) && last.is_none_or(|last| key <= last);
             if is_before && is_source(*member, point.slot, level, cx) && !list.lacking.contains(&point.slot) {
-                found.entry((point, key)).or_default().push((*member, *digest));
+                found.entry((point, key)).or_default().push((*member, *listed));
             }
         }
     }
@@ -375,12 +375,12 @@ fn compare(list: &ListOp, level: Level, gap: Option<Slot>, cx: &Context<'_>) -> 
             break;
         }
         previous = Some(key);
-        match agreed_digest(point.slot, &holders, level, cx) {
-            Some(OVERDUE_DIGEST) if crate::records::key::is_namespaced(key) => overdue.push(key.clone()),
-            Some(digest) if digest & TYPED_MARK == TYPED_MARK => marked.push((key.clone(), digest)),
-            Some(digest) => keys.push((key.clone(), digest)),
-            None if list.request.scope.kind == ListKind::Stored => marked.push((key.clone(), 0)),
-            None => disputed.push(key.clone()),
+        match agreed(point.slot, &holders, level, cx) {
+            Listed::Overdue => overdue.push(key.clone()),
+            Listed::Typed(digest) => marked.push((key.clone(), digest)),
+            Listed::String(digest) => keys.push((key.clone(), digest)),
+            Listed::Undecided if list.request.scope.kind == ListKind::Stored => marked.push((key.clone(), 0)),
+            Listed::Undecided => disputed.push(key.clone()),
         }
     }
     let strings = keys.len();
@@ -391,11 +391,10 @@ fn compare(list: &ListOp, level: Level, gap: Option<Slot>, cx: &Context<'_>) -> 
     )
 }
 
-/// The digest of a key's record, if enough owners have the same one.
-fn agreed_digest(slot: Slot, holders: &Holders, level: Level, cx: &Context<'_>) -> Option<u64> {
+/// What enough owners have listed alike. [`Listed::Undecided`] if there is no such thing.
+fn agreed(slot: Slot, holders: &Holders, level: Level, cx: &Context<'_>) -> Listed {
     let needed = cx.needed(slot, level.need);
-    let alike =
-        |digest: u64| holders.iter().filter(move |(_, its)| *its == digest).map(|(member, _)| *member);
-    let mut digests = holders.iter().map(|(_, digest)| *digest);
-    digests.find(|digest| *digest != 0 && cx.tally(slot, level, alike(*digest)) >= needed)
+    let alike = |listed| holders.iter().filter(move |(_, its)| *its == listed).map(|(member, _)| *member);
+    let mut decided = holders.iter().map(|(_, listed)| *listed).filter(|listed| *listed != Listed::Undecided);
+    decided.find(|listed| cx.tally(slot, level, alike(*listed)) >= needed).unwrap_or(Listed::Undecided)
 }

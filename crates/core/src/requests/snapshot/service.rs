@@ -8,17 +8,16 @@ use super::{
 use crate::{
     Knob,
     base::ids::{Epoch, MemberNumber},
-    base::varint::{Reader, put_u64},
     base::{small_map::SmallMap, small_sort::SmallSort},
     knob,
     local::replica::Context,
     membership::layout_log::Stage,
-    protocol::message::Body,
+    protocol::message::{Body, Message},
     protocol::request::{Level, Outcome, Receipt, Rejected, RmwAnswer, Ticket},
     protocol::task::Members,
     records::{slot::Slot, storage::Page},
 };
-use alloc::{collections::BTreeMap, vec, vec::Vec};
+use alloc::{collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
 
 /// Most questions of clients that wait for members.
@@ -27,9 +26,6 @@ const ROUNDS: Knob = knob!(ROUNDS, 64, 2..=4);
 const READ_MS: u64 = 15_000;
 /// ... and for one that confirms its pause.
 const RESUME_MS: u64 = 2_000;
-/// The first byte of a message.
-const QUESTION: u8 = 0;
-const ANSWER: u8 = 1;
 
 /// A question that was sent to members.
 #[derive(Debug)]
@@ -89,7 +85,8 @@ impl SnapshotService {
     fn ask(&mut self, members: Members, number: u64, query: SnapshotQuery, cx: &mut Context<'_>) {
         let me = cx.config.me;
         let others = members.iter().copied().filter(|member| *member != me).collect();
-        cx.send_all(others, Some(query.cell), 0, body(QUESTION, number, &query.encode()));
+        let body = Body::Snapshot { is_answer: false, round: number, content: query.encode().into() };
+        cx.send_all(others, Some(query.cell), 0, body);
         if members.contains(&me)
             && let Some(answer) = self.pins.asked((me, number), query, cx)
         {
@@ -98,14 +95,17 @@ impl SnapshotService {
     }
 
     /// A message of another server.
-    pub(crate) fn receive(
-        &mut self,
-        (from, epoch, cell): (MemberNumber, Epoch, Option<Slot>),
-        message: Bytes,
-        cx: &mut Context<'_>,
-    ) {
-        let Some(((kind, number, content), cell)) = parse(message).zip(cell) else { return };
-        if kind == ANSWER {
+    pub(crate) fn receive(&mut self, from: MemberNumber, message: Message, cx: &mut Context<'_>) {
+        let Message {
+            epoch,
+            slot: Some(cell),
+            body: Body::Snapshot { is_answer, round: number, content },
+            ..
+        } = message
+        else {
+            return;
+        };
+        if is_answer {
             return self.answered(from, number, content, cx);
         }
         // The pins of a snapshot are taken under one layout, and stay valid under later ones.
@@ -121,11 +121,9 @@ impl SnapshotService {
         }
     }
 
-    /// A message could not be sent.
-    pub(crate) fn unsent(&mut self, peer: MemberNumber, message: &Bytes) {
-        if let Some((QUESTION, number, _)) = parse(message.clone())
-            && let Some(round) = self.rounds.get_mut(&number)
-        {
+    /// A question could not be sent.
+    pub(crate) fn unsent(&mut self, peer: MemberNumber, number: u64) {
+        if let Some(round) = self.rounds.get_mut(&number) {
             round.note(peer, Bytes::new());
         }
     }
@@ -143,7 +141,9 @@ impl SnapshotService {
     fn answer(&mut self, (to, number): Asker, cell: Slot, answer: Bytes, cx: &mut Context<'_>) {
         match to == cx.config.me {
             true => self.answered(to, number, answer, cx),
-            false => cx.send(to, Some(cell), 0, body(ANSWER, number, &answer)),
+            false => {
+                cx.send(to, Some(cell), 0, Body::Snapshot { is_answer: true, round: number, content: answer })
+            }
         }
     }
 
@@ -244,16 +244,4 @@ fn participants(cx: &Context<'_>) -> impl Iterator<Item = MemberNumber> {
 
 fn reply(ticket: Ticket, reply: Bytes, cx: &mut Context<'_>) {
     cx.out.replies.push((ticket, Outcome::Changed(RmwAnswer { reply, receipt: Receipt::default() })));
-}
-
-fn body(kind: u8, number: u64, content: &[u8]) -> Body {
-    let mut out = vec![kind];
-    put_u64(&mut out, number);
-    out.extend_from_slice(content);
-    Body::Snapshot(out.into())
-}
-
-fn parse(message: Bytes) -> Option<(u8, u64, Bytes)> {
-    let mut input = Reader::new(message);
-    Some((input.u8().ok()?, input.u64().ok()?, input.take(input.remaining()).ok()?))
 }

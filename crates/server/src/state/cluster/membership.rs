@@ -24,7 +24,8 @@ impl MembershipView {
     pub(crate) fn of(gossip: &Gossip, now_ms: u64) -> MembershipView {
         let members = gossip.views(now_ms).map(|view| (view.member, gossip_view(view))).collect();
         let contents = gossip.reports().filter_map(|(member, _)| Some((member, gossip.contents(member)?)));
-        let reports = contents.map(|(member, contents)| (member, contents.report())).collect();
+        let reports =
+            contents.map(|(member, contents)| (member, ScaleReport::decode(contents.load.report))).collect();
         MembershipView { members, reports, stalls: gossip.stalls() }
     }
 
@@ -52,7 +53,7 @@ impl MembershipView {
 }
 
 fn gossip_view(view: MemberView) -> GossipView {
-    let load = |at: usize| view.contents.as_ref().and_then(|contents| contents.load.get(at).copied());
+    let load = view.contents.as_ref().map(|contents| contents.load);
     GossipView {
         state: STATES[view.state as usize].to_owned(),
         said_by: view.said_by.iter().map(ToString::to_string).collect(),
@@ -61,9 +62,9 @@ fn gossip_view(view: MemberView) -> GossipView {
         heartbeat_age_ms: view.age_ms,
         window_ms: view.window_ms,
         epoch: view.contents.as_ref().map(|contents| contents.epoch.0),
-        kept_bytes: load(0),
-        disk_free_bytes: load(1),
-        live_keys: load(2),
-        hints: load(5),
+        kept_bytes: load.map(|load| load.kept_bytes),
+        disk_free_bytes: load.map(|load| load.disk_free_bytes),
+        live_keys: load.map(|load| load.live_keys),
+        hints: load.map(|load| load.hints),
     }
 }
