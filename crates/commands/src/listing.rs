@@ -45,10 +45,6 @@ impl ListingQuery {
         ListingQuery { database, pattern: Bytes::new(), cursor: 0, count: 0, flush: Some(scope) }
     }
 
-    pub(crate) fn needs_names(&self) -> bool {
-        self.flush.is_none() || !self.pattern.is_empty()
-    }
-
     pub(crate) fn to_error(&self) -> Bytes {
         let mut error = WANTED.to_vec();
         self.encode(&mut error);

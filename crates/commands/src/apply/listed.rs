@@ -45,18 +45,10 @@ impl ListedDatabase<'_, '_> {
         })
     }
 
-    fn list(&mut self, pattern: Bytes, cursor: u64, count: u64) -> Result<ListedNames, Abort> {
-        self.answer(ListingQuery {
-            database: self.database.within(None),
-            pattern,
-            cursor,
-            count,
-            flush: None,
-        })
-    }
-
     /// The keys that the change has created are on the first page.
-    fn answer(&mut self, query: ListingQuery) -> Result<ListedNames, Abort> {
+    fn list(&mut self, pattern: Bytes, cursor: u64, count: u64) -> Result<ListedNames, Abort> {
+        let query =
+            ListingQuery { database: self.database.within(None), pattern, cursor, count, flush: None };
         let Executor { slot, own, .. } = &mut *self.executor;
         let listings = slot.listings().clone().unwrap_or_default();
         let nothing = ListedNames::default();
@@ -89,7 +81,7 @@ impl ListedDatabase<'_, '_> {
         let Some(from) = from else { return Ok(ListedNames::default()) };
         let mut page = self.list(pattern.unwrap_or(ANY_NAME), from.number(), count.max(LISTING_PAGE_KEYS))?;
         if value_type.is_some() {
-            let keys = self.stored(core::mem::take(&mut page.names));
+            let keys = Vec::from_iter(page.names.drain(..).map(|name| key::stored(self.database, name)));
             self.executor.slot.load(&keys).map_err(|_| self.executor.fault())?;
             for key in keys {
                 if self.executor.read(&key, |draft| draft.entry().map(ValueType::of))? == value_type {
@@ -119,10 +111,6 @@ impl ListedDatabase<'_, '_> {
             own.delete();
         }
         slot.flush(databases).map(|()| ok()).map_err(|_| self.executor.fault())
-    }
-
-    fn stored(&self, names: Vec<Bytes>) -> Vec<Bytes> {
-        names.into_iter().map(|name| key::stored(self.database, name)).collect()
     }
 }
 

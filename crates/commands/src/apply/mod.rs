@@ -189,9 +189,7 @@ type Applied = (ChangeResult, Effect, Vec<(Bytes, Effect)>, Messages);
 impl Change {
     #[inline]
     fn run(mut self, target: Target<'_>, conditions: Conditions, run: RunScript) -> Result<Applied, Abort> {
-        // A target without a name is the key of the script.
-        let script_key = if target.key.is_empty() { self.script_key().cloned() } else { None };
-        let key = script_key.as_ref().unwrap_or(target.key);
+        let key = target.key;
         let mut slot = SlotDraft::new(key, target.others, conditions);
         slot.scope = self.scope();
         if let Some(root) = target.old.filter(|old| generation_of(old).is_some()) {
@@ -242,15 +240,6 @@ impl Change {
                 _ => ChangeScope::Indivisible,
             },
             _ => ChangeScope::Indivisible,
-        }
-    }
-
-    /// The key of a script that runs on the request's key.
-    fn script_key(&self) -> Option<&Bytes> {
-        match self {
-            Change::Eval(script) if script.keys > 0 => Some(&script.key),
-            Change::Transaction(changes) => changes.iter().find_map(Change::script_key),
-            _ => None,
         }
     }
 

@@ -243,15 +243,13 @@ impl Command {
     /// Executes a `redis.call` on the only key of a script.
     pub(crate) fn execute_in_script(
         self,
-        own: Option<&(Database, Bytes)>,
+        key: Bytes,
         draft: &mut crate::Draft,
     ) -> Result<Reply, ScriptRefusal> {
-        let anchor =
-            own.map(|(database, name)| clockwise_core::records::key::stored(*database, name.clone()));
-        let script = Script { key: anchor.clone().unwrap_or_default(), keys: 1, ..Script::default() };
+        let script = Script { key: key.clone(), keys: 1, ..Script::default() };
         let conditions = Conditions::at(draft.wall_ms());
         let mut state = ScriptState {
-            anchor,
+            anchor: Some(key),
             own: take(draft).park(),
             ..ScriptState::without_slot(&script, conditions).without_other_keys()
         };

@@ -66,7 +66,7 @@ impl ListedChange {
     }
 
     fn list(&mut self, query: ListingQuery, cx: &RunContext) -> Result<Next, Failure> {
-        if !query.needs_names() {
+        if query.flush.is_some() {
             return self.on_listed(query, Reply::Array(vec![]), cx);
         }
         let slot = Slot::of(&self.key);

@@ -7,7 +7,6 @@ use alloc::{
     vec::Vec,
 };
 use bytes::Bytes;
-use clockwise_core::records::key::Database;
 use clockwise_wire::resp::{Args, Reply};
 
 pub(crate) fn args(line: &str) -> Args {
@@ -32,8 +31,7 @@ pub(crate) fn text(reply: &Reply) -> String {
 
 /// Runs a command as a script with the key `k` does.
 pub(crate) fn run(draft: &mut Draft, line: &str) -> String {
-    let own = (Database::ZERO, Bytes::from("k"));
-    match Call::parse(&args(line)).map(|call| call.command.execute_in_script(Some(&own), draft)) {
+    match Call::parse(&args(line)).map(|call| call.command.execute_in_script(Bytes::from("k"), draft)) {
         Ok(Ok(reply)) => text(&reply),
         Ok(Err(refusal)) => format!("{refusal:?}"),
         Err(error) => error.text().into(),

@@ -17,7 +17,7 @@ fn script(text: &str) -> Script {
 /// Runs a script on one value.
 fn run(script: &Script, old: Option<&Entry>, wall_ms: u64) -> (ChangeResult, Effect) {
     let conditions = Conditions::at(wall_ms);
-    let target = Target { others: &std::collections::BTreeMap::new(), ..Target::alone(old) };
+    let target = Target { key: &script.key, old, others: &std::collections::BTreeMap::new() };
     let changed = apply(&Change::Eval(script.clone()).encode(), target, conditions, crate::run);
     (ChangeResult::decode(&changed.reply).expect("the result is whole"), changed.effect)
 }
