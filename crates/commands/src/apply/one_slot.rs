@@ -39,7 +39,7 @@ impl Command {
 
 impl Call {
     /// Makes a command that writes in steps one change, if all its keys are in one slot. Its keys must be stored keys.
-    pub fn join_steps(&mut self, args: &Args, limits: &ChangeLimits) {
+    pub fn join_steps(&mut self, args: &Args) {
         let writes = match &self.command {
             Command::Steps(Steps::Pop(pop)) => {
                 pop.timeout == PopTimeout::NoWait && pop.keys.len() > 1 && pop.writes()
@@ -47,6 +47,7 @@ impl Call {
             Command::Steps(steps) => steps.writes() && !matches!(steps, Steps::Restore(_)),
             _ => false,
         };
+        let limits = ChangeLimits::get();
         // The change must fit into the result that sends it back to its steps.
         if !writes
             || args.iter().map(|arg| arg.len() + 4).sum::<usize>() + ENCODING_BYTES > limits.echo_bytes()

@@ -96,7 +96,7 @@ fn send(store: &mut Store, line: &str, way: u8) -> Option<Reply> {
         2 => script(store, KEY, line),
         _ => {
             call.command.enter(clockwise_core::records::key::Database::ZERO);
-            call.join_steps(&args(line), store.env().limits());
+            call.join_steps(&args(line));
             match call.command {
                 Command::Modify { key, change } => store.send(&key, change, |_, _| {}),
                 command => store.steps(Runner::of_command(command, store.env())?, |_, _| {}),

@@ -172,7 +172,7 @@ fn only_writes_in_one_slot_are_joined() {
         ("sinter {t}a {t}b", false),
     ] {
         let mut call = call(line, Database::ZERO);
-        call.join_steps(&args(line), &crate::limits::ChangeLimits::LARGE);
+        call.join_steps(&args(line));
         assert_eq!(
             (matches!(call.command, Command::Modify { .. }), call.uses_several_keys()),
             (joins, joins),

@@ -425,12 +425,7 @@ pub enum Source {
 impl Eval {
     /// Combines the call with the script's source and its user's rights. Fails if the call is too large, or names keys that
     /// no change can have together.
-    pub fn with_text(
-        self,
-        text: Bytes,
-        rights: Option<Arc<Bytes>>,
-        limits: &ChangeLimits,
-    ) -> Result<Script, WireError> {
+    pub fn with_text(self, text: Bytes, rights: Option<Arc<Bytes>>) -> Result<Script, WireError> {
         let key = self.keys.first().cloned().unwrap_or_else(|| key::stored(self.database, Bytes::new()));
         let has_names = self.keys.iter().any(|other| *other != key);
         if has_names && self.keys.iter().any(|other| Slot::of(other) != Slot::of(&key)) {
@@ -452,8 +447,8 @@ impl Eval {
             rights,
         };
         let bytes = script.text.len() + script.args.iter().map(|arg| arg.len() + 8).sum::<usize>();
-        if bytes > limits.script_bytes {
-            let most = limits.script_bytes >> 20;
+        if bytes > ChangeLimits::LARGE.script_bytes {
+            let most = ChangeLimits::LARGE.script_bytes >> 20;
             return Err(answer(format!("ERR a script and its arguments may have at most {most} MiB")));
         }
         Ok(script)

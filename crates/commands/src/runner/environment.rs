@@ -100,7 +100,7 @@ impl Environment {
     }
 
     /// The limits of one change.
-    pub fn limits(&self) -> &'static ChangeLimits {
+    pub(crate) fn limits(&self) -> &'static ChangeLimits {
         ChangeLimits::get()
     }
 

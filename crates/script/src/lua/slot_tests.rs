@@ -20,7 +20,7 @@ fn script(text: &str, keys: &[&str], database: Database) -> Script {
     let mut command = Call::parse(&Args::from_slices(&words)).unwrap().command;
     command.enter(database);
     let Command::Eval(eval) = command else { panic!("it is a script") };
-    eval.with_text(text.to_owned().into(), None, &ChangeLimits::LARGE).unwrap()
+    eval.with_text(text.to_owned().into(), None).unwrap()
 }
 
 fn changed(key: &Bytes, change: &Change, others: &dyn View) -> (Reply, Changed) {

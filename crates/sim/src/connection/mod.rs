@@ -115,15 +115,12 @@ impl SimConnection {
             Some(_) => {
                 call.join_namespace(&args, self.env.replicas).expect("clients send no causal commands")
             }
-            None => call.join_steps(&args, self.env.limits()),
+            None => call.join_steps(&args),
         }
         if let Command::Eval(eval) = &call.command
             && let Source::Text(text) = &eval.source
         {
-            let script = eval
-                .clone()
-                .with_text(text.clone(), None, self.env.limits())
-                .expect("its keys are in one slot");
+            let script = eval.clone().with_text(text.clone(), None).expect("its keys are in one slot");
             let (key, mut change) = (script.key.clone(), Change::Eval(script));
             if let Some(token) = eval.once {
                 change = Change::Once { token, change: change.into() };

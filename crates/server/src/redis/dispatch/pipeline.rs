@@ -16,9 +16,7 @@ use crate::{
     telemetry::namespace_clients::Total,
 };
 use bytes::{Buf, Bytes, BytesMut};
-use clockwise_commands::{
-    Call, Command, ConnectionCommand, ExecStep, Flag, Metric, limits::ChangeLimits, resolve,
-};
+use clockwise_commands::{Call, Command, ConnectionCommand, ExecStep, Flag, Metric, resolve};
 use clockwise_core::{
     records::key::{self, Database},
     records::slot::Slot,
@@ -269,7 +267,7 @@ fn check_and_parse(handler: &mut Handler<'_>, args: &Args) -> Result<Call, Optio
         }
         join_namespace(&mut call, args, handler.driver)?;
     } else if matches!(call.command, Command::Steps(_)) {
-        call.join_steps(args, ChangeLimits::get());
+        call.join_steps(args);
     }
     // Channels are checked apart, so that a user who lacks only channels needs no check for other commands.
     if matches!(call.command, Command::PubSub(_)) && client.session.login.lacks_only_channels() {

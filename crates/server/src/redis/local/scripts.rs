@@ -16,7 +16,7 @@ use crate::{
 use bytes::Bytes;
 use clockwise_commands::{
     Call, Change, ChangeResult, Command, Eval, NO_SCRIPT, Script, ScriptCommand, ScriptEnd, ScriptState,
-    Source, limits::ChangeLimits,
+    Source,
 };
 use clockwise_core::{
     changes::change::{Channel, Conditions, Entry, Unavailable, View},
@@ -134,11 +134,10 @@ impl<'a> ScriptRunner<'a> {
 
     fn script(&self, eval: Eval) -> Result<Script, WireError> {
         let rights = self.client.session.login.script_rights().cloned();
-        let limits = ChangeLimits::get();
         // A retry token has no room for a report, so such a script drops its client's cache.
         let reports_keys = self.client.is_tracking() && eval.once.is_none();
         self.source(&eval.source)
-            .and_then(|text| eval.with_text(text, rights, limits))
+            .and_then(|text| eval.with_text(text, rights))
             .map(|script| Script { reports_keys, ..script })
     }
 
