@@ -1,17 +1,26 @@
 //! The wait list, step by step and at random.
 
 use super::{Notice, PopFinding, WaitList, WaiterId};
-use crate::collection::ValueType;
+use crate::{
+    Pop, PopTimeout,
+    compound::pop::{Side, Take},
+};
 use alloc::{collections::BTreeMap, format, vec::Vec};
 use bytes::Bytes;
+use clockwise_wire::resp::Args;
 
 const KEY: Bytes = Bytes::from_static(b"k");
+
+/// A `BLPOP` whose keys each have a request of their own.
+fn pop(keys: &[Bytes]) -> Pop {
+    let args = Args::from_slices(&Vec::from_iter(keys.iter().map(|key| &key[..])));
+    Pop::new(&args, 0..keys.len(), Side::Left, Take::One, PopTimeout::Never)
+}
 
 /// A list with clients that are blocked on `KEY`. Their addresses count from 0.
 fn blocked(clients: usize) -> (WaitList<usize>, Vec<WaiterId>) {
     let mut list = WaitList::default();
-    let ids: Vec<_> =
-        (0..clients).map(|client| list.add(client, (ValueType::List, &[KEY]), None, 0)).collect();
+    let ids: Vec<_> = (0..clients).map(|client| list.add_pop(client, &pop(&[KEY]), None, 0)).collect();
     ids.iter().for_each(|id| list.end_turn(*id, PopFinding::Nothing, 0));
     list.take_notices();
     (list, ids)
@@ -32,7 +41,7 @@ fn a_wake_that_overtakes_an_empty_pop_causes_another_pop() {
 #[test]
 fn a_new_client_lets_the_waiting_ones_pop_first_and_times_out_only_after_a_pop() {
     let (mut list, ids) = blocked(2);
-    list.add(2, (ValueType::List, &[KEY]), Some(1), 0);
+    list.add_pop(2, &pop(&[KEY]), Some(1), 0);
     list.expire(10);
     assert_eq!(list.take_notices(), [(0, Notice::Turn(0))]);
     list.end_turn(ids[0], PopFinding::Elements, 10);
@@ -44,7 +53,7 @@ fn a_new_client_lets_the_waiting_ones_pop_first_and_times_out_only_after_a_pop()
 #[test]
 fn clients_keep_their_order_when_two_of_their_keys_are_woken() {
     let (mut list, keys) = (WaitList::default(), ["a", "b"].map(Bytes::from));
-    let ids = [0, 1, 2].map(|client| list.add(client, (ValueType::List, &keys), None, 0));
+    let ids = [0, 1, 2].map(|client| list.add_pop(client, &pop(&keys), None, 0));
     (0..2).for_each(|_| ids.iter().for_each(|id| list.end_turn(*id, PopFinding::Nothing, 0)));
     list.take_notices();
     keys.iter().for_each(|key| list.wake(key));
@@ -94,7 +103,7 @@ fn a_long_run_of_elements_is_popped_in_parallel() {
 fn probes_of_many_keys_have_a_limited_rate_and_reach_every_key() {
     let mut list = WaitList::default();
     for client in 0..10_000 {
-        let id = list.add(client, (ValueType::List, &[format!("{client}").into()]), None, 0);
+        let id = list.add_pop(client, &pop(&[format!("{client}").into()]), None, 0);
         list.end_turn(id, PopFinding::Nothing, 0);
     }
     let probes: Vec<_> = (101..=600).flat_map(|tick| list.due_probes(tick * 10)).collect();
@@ -121,7 +130,7 @@ fn in_random_runs_no_client_waits_beside_an_element() {
                     own.truncate(rng.usize(1..=3));
                     let names: Vec<Bytes> = own.iter().map(|key| keys[*key].clone()).collect();
                     let deadline_ms = rng.bool().then(|| step + rng.u64(..50));
-                    clients.insert(step, (list.add(step, (ValueType::List, &names), deadline_ms, step), own));
+                    clients.insert(step, (list.add_pop(step, &pop(&names), deadline_ms, step), own));
                 }
                 2 => {
                     let key = rng.usize(..3);

@@ -174,31 +174,13 @@ const JOINED: &str = "a queue exists while it has members";
 const WAITS: &str = "a client leaves its queues before it leaves the list";
 
 impl<A: Copy> WaitList<A> {
-    /// Adds a client that waits for a value of this type in one of these distinct keys.
-    #[cfg(test)]
-    pub(super) fn add(
-        &mut self,
-        address: A,
-        (kind, keys): (crate::collection::ValueType, &[Bytes]),
-        deadline_ms: Option<u64>,
-        now_ms: u64,
-    ) -> WaiterId {
-        let id =
-            self.insert(address, keys, Spans::default(), |_| Interest::Elements(kind as u8), deadline_ms);
-        self.join_next(id, now_ms);
-        id
-    }
-
     /// Adds a client that waits in a pop or a read of streams. Times are monotonic.
     pub fn add_pop(&mut self, address: A, pop: &Pop, deadline_ms: Option<u64>, now_ms: u64) -> WaiterId {
-        let Some(read) = &pop.streams else {
-            let interest = |_| Interest::Elements(pop.kind() as u8);
-            let id = self.insert(address, pop.keys(), pop.spans.clone(), interest, deadline_ms);
+        let id = self.insert(address, pop, deadline_ms);
+        if pop.streams.is_none() {
             self.join_next(id, now_ms);
             return id;
-        };
-        let interest = |id| read.group.clone().map_or(Interest::Reader(id), Interest::Group);
-        let id = self.insert(address, pop.keys(), pop.spans.clone(), interest, deadline_ms);
+        }
         for queue_id in &self.waiters[&id].queues.clone() {
             let queue = self.queues.entry(queue_id.clone()).or_default();
             queue.members += 1;
@@ -212,21 +194,18 @@ impl<A: Copy> WaitList<A> {
         id
     }
 
-    fn insert(
-        &mut self,
-        address: A,
-        keys: &[Bytes],
-        spans: Spans,
-        interest: impl Fn(WaiterId) -> Interest,
-        deadline_ms: Option<u64>,
-    ) -> WaiterId {
+    fn insert(&mut self, address: A, pop: &Pop, deadline_ms: Option<u64>) -> WaiterId {
         let id = WaiterId(self.next_moment());
+        let interest = match &pop.streams {
+            Some(read) => read.group.clone().map_or(Interest::Reader(id), Interest::Group),
+            None => Interest::Elements(pop.kind() as u8),
+        };
         // Copied: a queue outlives its first member, and a slice would keep that whole command in memory.
-        let queues = keys.iter().map(|key| (Bytes::copy_from_slice(key), interest(id))).collect();
+        let queues = pop.keys().iter().map(|key| (Bytes::copy_from_slice(key), interest.clone())).collect();
         let waiter = Waiter {
             address,
             queues,
-            spans,
+            spans: pop.spans.clone(),
             checked: 0,
             asked: 0,
             turn: None,
