@@ -166,6 +166,16 @@ impl<'a> Params<'a> {
         Ok(argument)
     }
 
+    /// The next argument as a glob over keys.
+    pub(crate) fn pattern(&mut self) -> Result<Bytes, WireError> {
+        self.args.pattern(self.at).inspect(|_| self.at += 1)
+    }
+
+    /// The next argument as the `COUNT` of a scan.
+    pub(crate) fn count(&mut self) -> Result<u64, WireError> {
+        u64::try_from(self.integer()?).ok().filter(|count| *count > 0).ok_or_else(syntax)
+    }
+
     /// The next argument as the number of a database.
     pub(crate) fn database(&mut self) -> Result<Database, WireError> {
         let number = i32::try_from(self.integer()?).map_err(|_| {

@@ -9,10 +9,7 @@ const WITH_UNNAMED_KEYS: [&str; 4] = ["copy", "move", "sort", "sort_ro"];
 
 /// The database of a stored key.
 pub(crate) fn database_of(key: &[u8]) -> Database {
-    match StoredKey::parse(key) {
-        StoredKey::Client(database, _) => database,
-        StoredKey::Internal => Database::ZERO,
-    }
+    StoredKey::parse(key).database().unwrap_or_default()
 }
 
 /// Whether a change certainly writes nothing.

@@ -49,15 +49,9 @@ fn parse_list(args: &Args) -> Result<Command, WireError> {
     let mut params = Params::from(args, 2);
     while let Some(word) = params.next() {
         match word {
-            word if is(word, "match") => {
-                pattern = Some(args.pattern(params.position())?);
-                params.next();
-            }
+            word if is(word, "match") => pattern = Some(params.pattern()?),
             word if is(word, "digests") => with_digests = true,
-            word if is(word, "count") => {
-                count =
-                    u64::try_from(params.integer()?).ok().filter(|count| *count > 0).ok_or_else(syntax)?;
-            }
+            word if is(word, "count") => count = params.count()?,
             _ => return Err(syntax()),
         }
     }

@@ -2,7 +2,7 @@
 
 use crate::{
     Draft,
-    args::{LimitedArgs, Params, is, loose_u64, syntax},
+    args::{Params, is, loose_u64, syntax},
     collection::{Entries, Item, ValueType},
     reply::bulk,
 };
@@ -64,10 +64,9 @@ fn parse_options(args: &Args, kind: ValueType) -> Result<(Option<Pattern>, usize
     let (mut params, mut pattern, mut count) = (Params::from(args, 3), None, DEFAULT_COUNT);
     while let Some(word) = params.next() {
         if is(word, "match") {
-            pattern = Some(args.pattern(params.position())?);
-            params.next();
+            pattern = Some(params.pattern()?);
         } else if is(word, "count") {
-            count = usize::try_from(params.integer()?).ok().filter(|count| *count > 0).ok_or_else(syntax)?;
+            count = params.count()? as usize;
         } else if is(word, "novalues") && kind == ValueType::Hash {
             omits_values = true;
         } else {

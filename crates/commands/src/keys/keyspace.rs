@@ -34,14 +34,8 @@ fn parse_scan(args: &Args) -> Result<Command, WireError> {
     let mut params = Params::from(args, 2);
     while let Some(word) = params.next() {
         match word {
-            word if is(word, "match") => {
-                scan.pattern = Some(args.pattern(params.position())?);
-                params.next();
-            }
-            word if is(word, "count") => {
-                scan.count =
-                    u64::try_from(params.integer()?).ok().filter(|count| *count > 0).ok_or_else(syntax)?;
-            }
+            word if is(word, "match") => scan.pattern = Some(params.pattern()?),
+            word if is(word, "count") => scan.count = params.count()?,
             word if is(word, "type") => {
                 scan.value_type = ValueType::from_name(params.value()?);
                 scan.from = if scan.value_type.is_some() { from } else { None };

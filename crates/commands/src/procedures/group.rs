@@ -435,14 +435,15 @@ impl CommandGroup {
     }
 
     fn on_failure(&mut self, failure: Failure) -> Result<(), Failure> {
-        let is_unavailable = failure.lacks_majority() || failure == Failure::Rejected(Rejected::NotReady);
         match self.cohesion {
             Cohesion::Pipeline if failure.may_be_applied() => {
                 self.finish(core::iter::repeat_n(Err(failure), self.sent))
             }
             // Each command gets the reply that it would get if it ran alone.
             Cohesion::Pipeline => self.apart = self.sent,
-            Cohesion::Slot if is_unavailable && self.rest.iter().all(|member| member.plain.is_some()) => {
+            Cohesion::Slot
+                if failure.is_unavailable() && self.rest.iter().all(|member| member.plain.is_some()) =>
+            {
                 self.apart = self.rest.len()
             }
             _ => return Err(failure),

@@ -137,9 +137,7 @@ impl Procedure for SlotKeys {
             Err(Failure::Rejected(Rejected::Overloaded)) if self.bytes <= CONTENDED_BYTES => {
                 self.key_by_key(false, cx)
             }
-            Err(failure) if failure.lacks_majority() || failure == Failure::Rejected(Rejected::NotReady) => {
-                self.key_by_key(false, cx)
-            }
+            Err(failure) if failure.is_unavailable() => self.key_by_key(false, cx),
             Err(failure) => Err(failure),
         }
     }

@@ -142,8 +142,7 @@ impl Procedure for Stepwise {
                     StepOutcome::Begun
                 }
                 Err(failure) if cx.env.read.strict && !self.steps.writes() => return Err(failure),
-                Err(Failure::Rejected(Rejected::NotReady)) => StepOutcome::Begun,
-                Err(failure) if failure.lacks_majority() => StepOutcome::Begun,
+                Err(failure) if failure.is_unavailable() => StepOutcome::Begun,
                 Err(failure) => return Err(failure),
             },
             (Event::Ended(_, Ok(Answer::Result(ChangeResult::TooLarge(_)))), Some(pieces)) => {

@@ -102,6 +102,11 @@ impl Failure {
         matches!(self, Failure::Rejected(Rejected::NoQuorum { .. } | Rejected::ReadTimeout { .. }))
     }
 
+    /// Whether the owners lack a majority, or this server is not ready.
+    pub(crate) fn is_unavailable(&self) -> bool {
+        self.lacks_majority() || *self == Failure::Rejected(Rejected::NotReady)
+    }
+
     /// The text of the error, which begins with its code.
     pub fn text(&self) -> String {
         match self {

@@ -101,7 +101,6 @@ fn resend_if(may_help: bool) -> RetryAction {
 /// The next state of a request that has failed, and what to do with the request.
 pub(super) fn decide(state: RetryState, failure: &Failure, facts: RetryFacts) -> (RetryState, RetryAction) {
     use RetryState::{LateAnswer, Numbered, NumberedUnknown, Plain};
-    let is_failover = failure.lacks_majority() || *failure == Failure::Rejected(Rejected::NotReady);
     match (state, failure) {
         (_, &Failure::Unknown { required, acked }) => {
             after_unknown(state, UnknownOutcome { required, acked }, facts)
@@ -115,7 +114,7 @@ pub(super) fn decide(state: RetryState, failure: &Failure, facts: RetryFacts) ->
         // A numbered write stores its reply, but a delete must work on a full disk.
         (Numbered, Failure::Rejected(Rejected::DiskFull)) => (Plain, RetryAction::DropNumber),
         // Standalone clients do not retry errors, so a failover must not cause one.
-        _ if facts.is_namespaced && is_failover => {
+        _ if facts.is_namespaced && failure.is_unavailable() => {
             let keeps_waiting = state.unknown_outcome().is_some()
                 || facts.closes_when_cut_off
                 || facts.elapsed_ms < FAILOVER_MS;

@@ -15,6 +15,12 @@ use clockwise_wire::{
     resp::{Args, ReplyWriter},
 };
 
+const fn row(name: &'static str) -> CommandSpec {
+    subcommand(name, Group::Server, &[Loading, Stale])
+        .categories(&[Category::Connection])
+        .metric(Metric::Info)
+}
+
 pub(crate) static COMMAND: CommandSpec = command("command", Group::Server, &[Loading, Stale])
     .args(-1, "")
     .docs("2.8.13", "Describes every command")
@@ -24,50 +30,38 @@ pub(crate) static COMMAND: CommandSpec = command("command", Group::Server, &[Loa
     .metric(Metric::Info)
     .parse(|_| Ok(CommandQuery::All.into()))
     .subcommands(&[
-        subcommand("command|count", Group::Server, &[Loading, Stale])
+        row("command|count")
             .docs("2.8.13", "Answers the number of commands")
-            .categories(&[Category::Connection])
-            .metric(Metric::Info)
             .parse(|_| Ok(CommandQuery::Count.into())),
-        subcommand("command|docs", Group::Server, &[Loading, Stale])
+        row("command|docs")
             .args(-2, "[command [command ...]]")
             .docs("7.0.0", "Answers what is written about commands")
             .complexity("O(N) for N commands")
-            .categories(&[Category::Connection])
             .tips(&[Unordered])
-            .metric(Metric::Info)
             .parse(|args| Ok(CommandQuery::Docs(bytes_from(args, 2)).into())),
-        subcommand("command|getkeys", Group::Server, &[Loading, Stale])
+        row("command|getkeys")
             .args(-3, "command [argument [argument ...]]")
             .docs("2.8.13", "Answers the keys of a whole command")
             .complexity("O(N) for N arguments")
-            .categories(&[Category::Connection])
-            .metric(Metric::Info)
             .parse(|args| {
                 Ok(CommandQuery::GetKeys(keys_of(args)?.into_iter().map(|(key, _)| key).collect()).into())
             }),
-        subcommand("command|getkeysandflags", Group::Server, &[Loading, Stale])
+        row("command|getkeysandflags")
             .args(-4, "command [argument [argument ...]]")
             .docs("7.0.0", "Answers the keys of a whole command, and how it uses them")
             .complexity("O(N) for N arguments")
-            .categories(&[Category::Connection])
-            .metric(Metric::Info)
             .parse(|args| Ok(CommandQuery::GetKeysAndFlags(keys_of(args)?).into())),
-        subcommand("command|info", Group::Server, &[Loading, Stale])
+        row("command|info")
             .args(-2, "[command [command ...]]")
             .docs("2.8.13", "Answers the rows of some commands")
             .complexity("O(N) for N commands")
-            .categories(&[Category::Connection])
             .tips(&[Unordered])
-            .metric(Metric::Info)
             .parse(|args| Ok(CommandQuery::Info(bytes_from(args, 2)).into())),
-        subcommand("command|list", Group::Server, &[Loading, Stale])
+        row("command|list")
             .args(-2, "[FILTERBY MODULE module|ACLCAT category|PATTERN pattern]")
             .docs("7.0.0", "Answers the names of commands")
             .complexity("O(N) for N commands")
-            .categories(&[Category::Connection])
             .tips(&[Unordered])
-            .metric(Metric::Info)
             .parse(parse_list),
     ]);
 

@@ -174,7 +174,9 @@ impl Sort {
                 None
             }
             Pattern::Key { prefix, suffix, field } => {
-                let key = key::stored(self.database(), [&prefix[..], element, suffix].concat().into());
+                // Patterns name keys in the database of the sorted key.
+                let database = StoredKey::parse(&self.key).database().unwrap_or_default();
+                let key = key::stored(database, [&prefix[..], element, suffix].concat().into());
                 match &self.last_read {
                     Some((last, entry)) if *last == key => {
                         entry.as_ref().and_then(|entry| named_value(entry, field.as_deref()))
@@ -196,14 +198,6 @@ impl Sort {
         })?;
         self.values.push(value);
         Ok(None)
-    }
-
-    /// Patterns name keys in the database of the sorted key.
-    fn database(&self) -> Database {
-        match StoredKey::parse(&self.key) {
-            StoredKey::Client(database, _) => database,
-            StoredKey::Internal => Database::ZERO,
-        }
     }
 
     /// Orders the elements by their weights, and keeps those that `LIMIT` selects.
