@@ -66,11 +66,6 @@ impl Cache {
         self.records.len()
     }
 
-    /// The most memory that the cache may take, in bytes.
-    pub fn budget_bytes(&self) -> usize {
-        self.budget_bytes
-    }
-
     /// Changes the budget. A small excess is removed immediately, the rest as [`Cache::tend`] is called.
     pub fn set_budget(&mut self, budget_bytes: usize) {
         self.budget_bytes = budget_bytes;

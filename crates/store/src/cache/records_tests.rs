@@ -61,7 +61,7 @@ fn behaves_like_a_map_that_forgets() {
             hits += 1;
         }
         cache.tend();
-        assert!(cache.used_bytes() <= cache.budget_bytes(), "{}", cache.used_bytes());
+        assert!(cache.used_bytes() <= cache.budget_bytes, "{}", cache.used_bytes());
     }
     assert!(hits > 1_000, "{hits}");
     cache.set_budget(0);

@@ -40,17 +40,12 @@ fn the_budget_may_change_at_any_time() {
             let most = [0, 3_000, 50_000, 400_000][rng.usize(..4)];
             let budget = rng.usize(..=most);
             cache.set_budget(budget);
-            assert_eq!(cache.budget_bytes(), budget);
+            assert_eq!(cache.budget_bytes, budget);
         }
         let (table, number) = (rng.u64(..3), rng.u32(..200));
         let bytes = Bytes::from(vec![number as u8; rng.usize(..3000)]);
         cache.insert_block(table, number, bytes);
-        assert!(
-            cache.used_bytes() <= cache.budget_bytes(),
-            "{} of {}",
-            cache.used_bytes(),
-            cache.budget_bytes()
-        );
+        assert!(cache.used_bytes() <= cache.budget_bytes, "{} of {}", cache.used_bytes(), cache.budget_bytes);
         if let Some(found) = cache.block(rng.u64(..3), number) {
             assert!(found.iter().all(|&byte| byte == number as u8));
             hits += 1;
@@ -103,7 +98,7 @@ fn forgets_tables_piece_by_piece_while_it_serves() {
         cache.tend();
     }
     assert!(cache.blocks.sweeps.is_empty());
-    assert!(cache.used_bytes() <= cache.budget_bytes());
+    assert!(cache.used_bytes() <= cache.budget_bytes);
     let left = counts(&mut cache, BLOCKS);
     assert_eq!((left[1], left[2], left[5]), (0, 0, 0), "{left:?}");
     assert!(left.iter().sum::<u32>() > 15_000, "{left:?}");
@@ -117,7 +112,7 @@ fn a_much_smaller_budget_is_reached_step_by_step() {
     assert!(cache.blocks.list.len() + super::EVICTION_BATCH.real >= blocks);
     let steps = (1..1_000).take_while(|_| {
         cache.tend();
-        cache.used_bytes() > cache.budget_bytes()
+        cache.used_bytes() > cache.budget_bytes
     });
     assert!((10..100).contains(&steps.count()));
     assert!(cache.used_bytes() > all / 40, "{} of {all}", cache.used_bytes());

@@ -94,7 +94,6 @@ pub(crate) fn recover(
     let headers = headers(disk)?;
     let next_number = headers.keys().last().map_or(1, |last| last + 1);
     let mut found = Recovered { next_number, ..Recovered::default() };
-    let mut needs_all_flushed = false;
     let mut previous: Option<u64> = None;
     for (&number, header) in &headers {
         let next = headers.range(number + 1..).find_map(|(_, next)| *next);
@@ -109,15 +108,9 @@ pub(crate) fn recover(
             remove_if_there(disk, &segment::path(number))?;
             continue;
         }
-        match header {
+        if header.is_none() {
             // Both copies of the header are damaged, so nothing says which segment came before.
-            None => found.damage(number, 0, u16::MAX, PlaceKind::Header),
-            // A segment in between is missing. That is fine if it was freed, but then all segments before it were freed
-            // as well.
-            Some(header) if previous.is_some_and(|previous| previous != header.previous) => {
-                needs_all_flushed = true;
-            }
-            Some(_) => {}
+            found.damage(number, 0, u16::MAX, PlaceKind::Header);
         }
         if cut && sealed.is_none() {
             // A power loss never shortens a segment. Frames that were synced may be missing, and it is unknown which.
@@ -127,10 +120,11 @@ pub(crate) fn recover(
             found.highest = found.highest.max(header.floor);
             found.manifests |= header.manifests;
         }
-        if needs_all_flushed && found.kept.iter().any(|kept| kept.last.iter().any(|&last| last > 0)) {
+        // A segment in between may be missing. That is fine if it was freed, but then all segments before it were freed as well.
+        let follows_gap = header.zip(previous).is_some_and(|(header, previous)| header.previous != previous);
+        if follows_gap && found.kept.iter().any(|kept| kept.last.iter().any(|&last| last > 0)) {
             found.damage(number, 0, u16::MAX, PlaceKind::Missing);
         }
-        needs_all_flushed = false;
         previous = Some(number);
         found.take(number, &bytes, &contents, replay);
         if accept_torn && sealed.is_none() {

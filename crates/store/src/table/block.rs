@@ -238,8 +238,7 @@ pub(crate) fn find_value(block: &[u8], key: KeyRef<'_>, hash: u64) -> Result<Opt
         }
         entry += 2;
     }
-    let last = odd;
-    if last.first_chunk() == Some(&wanted.to_le_bytes()) { Ok(look(entry)?) } else { Ok(None) }
+    if odd.first_chunk() == Some(&wanted.to_le_bytes()) { Ok(look(entry)?) } else { Ok(None) }
 }
 
 /// The value of the entry with this number; `None` after the last one. Its stored key replaces the contents of `key`.
