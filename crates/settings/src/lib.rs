@@ -47,10 +47,9 @@ pub use run_time::standard_name;
 pub use size::{ByteSize, DiskReserve};
 pub use text::{decode_text, outer_space_warning, read_text};
 pub use tls::{AuthClients, CertificateField, TlsMode, TlsSettings};
-pub use words::need_text;
 pub use words::{
     DurabilityName, LogFormat, NonAtomicTransactions, PeerEncryption, WritesInPieces, compression_text,
-    durability_text, parse_compression, parse_level,
+    durability_text, parse_compression,
 };
 
 use crate::limits::CLIENT_MEMORY_BYTES;

@@ -31,9 +31,10 @@ fn socket(
     if let Some((other, _)) = others.find(|(_, other)| *other == address) {
         return Err(format!("{other} listens on {address} already"));
     }
-    let needs_certificate = settings.client_tls.as_ref().is_some_and(|tls| tls.mode == TlsMode::Required)
-        && settings.tls_ca_cert_file.is_some()
-        && settings.tls_auth_clients.is_none_or(|whether| whether == AuthClients::Yes);
+    let needs_certificate = settings
+        .client_tls
+        .as_ref()
+        .is_some_and(|tls| tls.mode == TlsMode::Required && tls.auth_clients == AuthClients::Yes);
     match () {
         () if address.port() == 0 => Err("the port must not be 0".to_owned()),
         () if earlier.len() == PORTS => Err(format!("a server has at most {PORTS} such ports")),

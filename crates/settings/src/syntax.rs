@@ -3,7 +3,7 @@
 
 use super::{
     AuthClients, ByteSize, CertificateField, DiskReserve, DurabilityName, Eviction, LogFormat,
-    PeerEncryption, TlsMode, compression_text, need_text, parse_compression, parse_level, parse_ms,
+    PeerEncryption, TlsMode, compression_text, parse_compression, parse_ms,
     words::{NonAtomicTransactions, WritesInPieces},
 };
 use clap::{
@@ -84,7 +84,7 @@ syntaxes! {
     IpAddr => IpAddr: parse_ip, scalar(parse_ip);
     SocketAddr => SocketAddr: parse_socket, scalar(parse_socket);
     NodeId => NodeId: parse_node, scalar(parse_node);
-    Level => Level: parse_level, scalar(parse_level);
+    Level => Level: Level::from_str, scalar(Level::from_str);
     Compression => Compression: parse_compression, scalar(parse_compression);
     Eviction => Eviction: Eviction::parse, scalar(Eviction::parse);
     Durability => DurabilityName: value_parser!(DurabilityName).map(Durability::from), scalar(parse_word);
@@ -242,13 +242,13 @@ values! {
     Size<u64> => u64: parse_size, |bytes: &u64| ByteSize(*bytes as usize).to_string(), u64::to_string;
     DiskReserve => DiskReserve: DiskReserve::parse, |it: &DiskReserve| it.text_with(Size::<u64>::text),
         |it: &DiskReserve| it.text_with(u64::to_string);
-    Level => Level: parse_level, |level| level_text(level, ":strict"), |level| level_text(level, " strict");
+    Level => Level: Level::from_str, |level| level_text(level, ":strict"), |level| level_text(level, " strict");
     Compression => Compression: parse_compression, |kind: &Compression| compression_text(*kind);
     Eviction => Eviction: Eviction::parse, |it: &Eviction| it.text().to_owned(), |it: &Eviction| it.redis_text().to_owned();
 }
 
 fn level_text(level: &Level, strict: &str) -> String {
-    need_text(level.need) + if level.strict { strict } else { "" }
+    level.need.to_string() + if level.strict { strict } else { "" }
 }
 
 /// Each row: a syntax, and its word for the absence of a value.

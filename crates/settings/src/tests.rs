@@ -1,15 +1,13 @@
 //! Precedence of the sources, and the messages of refused settings.
 
-use super::{
-    ByteSize, DiskReserve, Flags, LogFormat, compression_text, load, parse_compression, parse_level,
-};
+use super::{ByteSize, DiskReserve, Flags, LogFormat, compression_text, load, parse_compression};
 use clap::{CommandFactory, Parser};
 use clockwise_core::{
     protocol::request::{Level, Need},
     shard::Durability,
 };
 use clockwise_store::Compression;
-use std::{io::Write, os::unix::fs::PermissionsExt, path::Path};
+use std::{io::Write, os::unix::fs::PermissionsExt, path::Path, str::FromStr};
 
 #[derive(Parser)]
 struct CommandLine {
@@ -296,14 +294,14 @@ fn sizes_have_units() {
 
 #[test]
 fn levels_are_read() {
-    assert_eq!(parse_level("quorum"), Ok(Level::SLOPPY));
-    assert!(parse_level("16").is_ok() && parse_level("17").is_err() && parse_level("0").is_err());
-    assert_eq!(parse_level("ALL:strict"), Ok(Level { need: Need::All, strict: true }));
-    assert_eq!(parse_level("local_quorum:strict"), Ok(Level { need: Need::LocalQuorum, strict: true }));
-    assert_eq!(parse_level("EACH_QUORUM"), Ok(Level { need: Need::EachQuorum, strict: false }));
-    assert_eq!(parse_level("3:sloppy"), Ok(Level { need: Need::Count(3), strict: false }));
+    assert_eq!(Level::from_str("quorum"), Ok(Level::SLOPPY));
+    assert!(Level::from_str("16").is_ok() && Level::from_str("17").is_err() && Level::from_str("0").is_err());
+    assert_eq!(Level::from_str("ALL:strict"), Ok(Level { need: Need::All, strict: true }));
+    assert_eq!(Level::from_str("local_quorum:strict"), Ok(Level { need: Need::LocalQuorum, strict: true }));
+    assert_eq!(Level::from_str("EACH_QUORUM"), Ok(Level { need: Need::EachQuorum, strict: false }));
+    assert_eq!(Level::from_str("3:sloppy"), Ok(Level { need: Need::Count(3), strict: false }));
     for text in ["", "0", "most", "quorum:", "quorum:very", "17", "256", "-1"] {
-        assert!(parse_level(text).is_err(), "{text}");
+        assert!(Level::from_str(text).is_err(), "{text}");
     }
 }
 

@@ -1,10 +1,7 @@
 //! Settings that are one of a few words.
 
 use clap::ValueEnum;
-use clockwise_core::{
-    protocol::request::{Level, Need},
-    shard::Durability,
-};
+use clockwise_core::shard::Durability;
 use clockwise_store::Compression;
 
 /// When a write counts as acknowledged, by name.
@@ -81,16 +78,6 @@ pub enum LogFormat {
     Text,
     /// One JSON object a line
     Json,
-}
-
-/// Reads a level: `one`, `quorum`, `all`, `local_quorum`, `each_quorum` or a number. It is sloppy unless `:strict` follows.
-pub fn parse_level(text: &str) -> Result<Level, String> {
-    text.parse()
-}
-
-/// R or W as text.
-pub fn need_text(need: Need) -> String {
-    need.to_string()
 }
 
 /// Level of zstd if none is given.

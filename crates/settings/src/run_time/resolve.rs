@@ -1,7 +1,7 @@
 //! Combines a server's own values, the cluster's values and the defaults.
 
 use super::Row;
-use crate::{OwnValues, RUN_TIME_ROWS, RunTimeValues, check::run_time_bounds, need_text};
+use crate::{OwnValues, RUN_TIME_ROWS, RunTimeValues, check::run_time_bounds};
 use clockwise_admin::view::{SettingSource, SettingView};
 use clockwise_core::protocol::request::ChosenLevels;
 use std::collections::BTreeMap;
@@ -103,7 +103,7 @@ pub(super) fn changed(
         if let Some(replicas) =
             replicas.filter(|&replicas| level != before && level.need.of(replicas) > replicas)
         {
-            let need = need_text(level.need);
+            let need = level.need;
             return Err(format!("{} {need}: more than the {replicas} replicas that keys have", row.name));
         }
     }

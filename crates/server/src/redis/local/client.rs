@@ -129,7 +129,7 @@ pub(crate) fn choose_levels(change: SessionChange, session: &mut Session, driver
         writer.map(5);
         for (name, level) in [("r", read), ("w", write)] {
             writer.bulk(name.as_bytes());
-            writer.bulk(crate::settings::need_text(level.need).as_bytes());
+            writer.bulk(level.need.to_string().as_bytes());
         }
         for (name, strict) in [("r_level", read.strict), ("w_level", write.strict)] {
             writer.bulk(name.as_bytes());
