@@ -38,11 +38,12 @@ pub fn find_member<'a>(members: impl IntoIterator<Item = &'a Member>, name: &str
 
 /// The first names, separated by commas, and how many more there are.
 pub fn listed(names: impl IntoIterator<Item: ToString>) -> String {
+    listed_up_to(MOST_LISTED, names)
+}
+
+/// The same with another limit.
+pub(crate) fn listed_up_to(most: usize, names: impl IntoIterator<Item: ToString>) -> String {
     let all: Vec<String> = names.into_iter().map(|name| name.to_string()).collect();
-    let more = if all.len() > MOST_LISTED {
-        format!(" and {} more", all.len() - MOST_LISTED)
-    } else {
-        String::new()
-    };
-    all[..all.len().min(MOST_LISTED)].join(", ") + &more
+    let more = if all.len() > most { format!(" and {} more", all.len() - most) } else { String::new() };
+    all[..all.len().min(most)].join(", ") + &more
 }

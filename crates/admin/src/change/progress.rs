@@ -4,6 +4,7 @@ use super::plan::takes_ms;
 use crate::{
     error::{Error, ErrorKind, Result},
     members::{Answers, new_servers},
+    names::listed_up_to,
     view::{ChangeView, WorkView},
 };
 use clockwise_core::{
@@ -174,10 +175,7 @@ impl ChangeProgress {
             // All have done their part, and the next step needs the votes of a majority.
             waits.extend(self.obstacles.iter().map(|(member, why)| format!("{member} ({})", why.brief())));
         }
-        let more = waits.len().saturating_sub(SHOWN);
-        waits.truncate(SHOWN);
-        let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-        if waits.is_empty() { String::new() } else { format!("; waits for {}{more}", waits.join(", ")) }
+        if waits.is_empty() { String::new() } else { format!("; waits for {}", listed_up_to(SHOWN, waits)) }
     }
 
     /// Why the change may be stalled, and what helps: a sentence for each reason.

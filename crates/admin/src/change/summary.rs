@@ -1,5 +1,6 @@
 //! A change of the layout in a few words.
 
+use crate::names::listed_up_to;
 use clockwise_core::placement::layout::{LayoutSpec, Member};
 
 /// The most members that a summary names for one kind of change.
@@ -18,6 +19,7 @@ pub fn summary(old: &LayoutSpec, new: &LayoutSpec) -> String {
         ("change the rack of", changed(|before, after| before.rack != after.rack)),
         ("rejoin", changed(|before, after| before.node != after.node)),
     ];
+    let names = |members: &[&Member]| listed_up_to(NAMED, members.iter().map(|member| member.number));
     let kinds = kinds.iter().filter(|(_, members)| !members.is_empty());
     let mut parts: Vec<String> = kinds.map(|(verb, members)| format!("{verb} {}", names(members))).collect();
     if (old.replicas, &old.replicas_by_dc) != (new.replicas, &new.replicas_by_dc) {
@@ -35,12 +37,4 @@ pub fn summary(old: &LayoutSpec, new: &LayoutSpec) -> String {
 fn find<'a>(layout: &'a LayoutSpec, member: &Member) -> Option<&'a Member> {
     let at = layout.members.binary_search_by_key(&member.number, |member| member.number).ok()?;
     Some(&layout.members[at])
-}
-
-fn names(members: &[&Member]) -> String {
-    let named: Vec<String> = members.iter().take(NAMED).map(|member| member.number.to_string()).collect();
-    match members.len() - named.len() {
-        0 => named.join(", "),
-        more => format!("{} and {more} more", named.join(", ")),
-    }
 }

@@ -9,6 +9,7 @@ mod tests;
 use crate::{
     contacts::{Contact, introduce, naming, wait_for_each},
     error::{Result, bail, err},
+    findings::no_quorum,
     hex::hex,
     random::{FillRandom, draw, os_random},
     replicas::{ReplicaCounts, Replicas, ServersByDc, servers as servers_of},
@@ -48,12 +49,7 @@ pub fn initialise(contacts: &mut [Contact], replicas: &Replicas) -> Result<First
 
 /// Waits until every server serves requests at quorum. An error begins with `context`.
 pub fn wait_until_serving(contacts: &mut [Contact], context: &str) -> Result<()> {
-    wait_for_each(contacts, context, |status| {
-        status
-            .waits_for
-            .clone()
-            .or_else(|| (!status.quorum).then(|| "not every slot has a quorum".to_owned()))
-    })
+    wait_for_each(contacts, context, |status| status.waits_for.clone().or_else(|| no_quorum(status)))
 }
 
 /// Waits for servers that have just started and still resolve their advertised host name.
