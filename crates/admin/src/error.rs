@@ -59,7 +59,8 @@ impl Error {
     }
 
     /// Prefixes the message with `context`.
-    pub(crate) fn context(self, context: &str) -> Error {
+    #[must_use]
+    pub fn context(self, context: impl fmt::Display) -> Error {
         Error { message: format!("{context}: {}", self.message), ..self }
     }
 }
@@ -73,6 +74,7 @@ impl fmt::Display for Error {
 impl std::error::Error for Error {}
 
 /// Makes an [`Error`] of a kind, with a message as for `format!`.
+#[macro_export]
 macro_rules! err {
     ($kind:ident, $($message:tt)+) => {
         $crate::error::Error { kind: $crate::error::ErrorKind::$kind, message: format!($($message)+) }
@@ -80,8 +82,9 @@ macro_rules! err {
 }
 
 /// Returns the error that [`err`] makes.
+#[macro_export]
 macro_rules! bail {
-    ($($error:tt)+) => { return Err($crate::error::err!($($error)+).into()) };
+    ($($error:tt)+) => { return Err($crate::err!($($error)+).into()) };
 }
 
 /// Returns the error that [`err`] makes unless the condition holds.

@@ -3,9 +3,10 @@
 //! Every server serves every key. So the routing map only saves a hop, and one reachable server is enough.
 
 use crate::{
-    Error, ErrorKind, Key, ReplyError, Result,
+    Error, ErrorKind, Key, ReplyError, Result, bail,
     entry::{Namespace, now_ms},
-    foreign::field,
+    err,
+    foreign::text_of,
     namespaces,
     slot_map::SlotMap,
 };
@@ -56,10 +57,8 @@ pub struct Cluster {
     id: String,
     /// The namespace of all connections: that of `credentials.namespace`, or else that of the user or port.
     namespace: Option<Namespace>,
-    /// The name of that namespace.
-    namespace_name: Option<String>,
-    /// Its id, which rises when its keys are replaced.
-    namespace_id: Option<u32>,
+    /// The name of that namespace, and its id, which rises when its keys are replaced.
+    name_and_id: Option<(String, u32)>,
     patience: Duration,
     known: Arc<Mutex<KnownServers>>,
 }
@@ -80,36 +79,23 @@ impl Cluster {
         let mut client = connect(servers, &credentials)?;
         let id = match client.info_field("cluster_id") {
             Ok(Some(id)) if id.is_empty() => {
-                let message = format!("{} belongs to no cluster yet: see `clockwise init`", client.address());
-                return Err(Error { kind: ErrorKind::NotFound, message });
+                bail!(NotFound, "{} belongs to no cluster yet: see `clockwise init`", client.address());
             }
             Ok(Some(id)) => id,
-            Ok(None) => {
-                let message = format!("{} is no server of Clockwise", client.address());
-                return Err(Error { kind: ErrorKind::WrongServer, message });
-            }
+            Ok(None) => bail!(WrongServer, "{} is no server of Clockwise", client.address()),
             Err(error) if error.is(ReplyError::NoPermission) => String::new(),
             Err(error) => return Err(error),
         };
-        let (own, namespace_id) = namespace_of(&mut client, !id.is_empty())?;
+        let name_and_id = namespace_of(&mut client)?;
         let mut given: Vec<String> = servers.split(',').map(str::to_owned).collect();
         given.small_sort_by_key(|server| server != client.address());
         // A namespace's user does not learn its slot. For the order of keys it only matters that all have the same.
-        let (namespace, known) = (own.as_ref().and(Namespace::new(1, 0)), Arc::default());
-        let cluster = Cluster {
-            given,
-            credentials,
-            id,
-            namespace,
-            namespace_name: own.clone(),
-            namespace_id,
-            patience: PATIENCE,
-            known,
-        };
+        let (namespace, known) = (name_and_id.as_ref().and(Namespace::new(1, 0)), Arc::default());
+        let cluster = Cluster { given, credentials, id, namespace, name_and_id, patience: PATIENCE, known };
         cluster.fetch_map(&mut client);
         cluster.probe();
         match chosen {
-            Some(name) if *chosen != own => {
+            Some(name) if chosen.as_deref() != cluster.namespace_name() => {
                 let found = namespaces::find(&mut client, name)?;
                 Ok(cluster.within(name, found.place))
             }
@@ -120,13 +106,8 @@ impl Cluster {
     /// The same servers, with all connections in a namespace.
     pub(crate) fn within(&self, name: &str, namespace: Namespace) -> Cluster {
         let credentials = Credentials { namespace: Some(name.to_owned()), ..self.credentials.clone() };
-        Cluster {
-            credentials,
-            namespace: Some(namespace),
-            namespace_name: Some(name.to_owned()),
-            namespace_id: Some(namespace.id()),
-            ..self.clone()
-        }
+        let name_and_id = Some((name.to_owned(), namespace.id()));
+        Cluster { credentials, namespace: Some(namespace), name_and_id, ..self.clone() }
     }
 
     /// The reverse of [`Cluster::within`]. The connections of a namespace's user or port stay where they are.
@@ -135,7 +116,7 @@ impl Cluster {
             return self.clone();
         }
         let credentials = Credentials { namespace: None, ..self.credentials.clone() };
-        Cluster { credentials, namespace: None, namespace_name: None, namespace_id: None, ..self.clone() }
+        Cluster { credentials, namespace: None, name_and_id: None, ..self.clone() }
     }
 
     /// `None`: the sharded keyspace.
@@ -144,7 +125,7 @@ impl Cluster {
     }
 
     pub(crate) fn namespace_name(&self) -> Option<&str> {
-        self.namespace_name.as_deref()
+        self.name_and_id.as_ref().map(|(name, _)| name.as_str())
     }
 
     /// Fails if the namespace that was chosen by name has other keys by now. For snapshots, whose connections are outside it.
@@ -342,17 +323,17 @@ impl Cluster {
             Client::open(address, &Credentials { database, ..self.credentials.clone() }, CONNECT)?;
         // Behind a tunnel, an address such as 127.0.0.1:7002 in the map may be a server of another cluster.
         if !self.id.is_empty() && client.info_field("cluster_id")?.as_ref() != Some(&self.id) {
-            let message = format!("{address} does not belong to cluster {}", self.id);
-            return Err(Error { kind: ErrorKind::WrongServer, message });
+            bail!(WrongServer, "{address} does not belong to cluster {}", self.id);
         }
         // The given ports may be bound to different namespaces.
-        if self.given.len() > 1 && !self.id.is_empty() && client.namespace()? != self.namespace_name {
-            let message = format!("{address} serves another keyspace than {}", self.given[0]);
-            return Err(Error { kind: ErrorKind::WrongServer, message });
+        if self.given.len() > 1
+            && !self.id.is_empty()
+            && client.namespace()?.as_deref() != self.namespace_name()
+        {
+            bail!(WrongServer, "{address} serves another keyspace than {}", self.given[0]);
         }
-        if let Some(name) = &self.namespace_name
-            && self.namespace_id.is_some()
-            && namespace_of(&mut client, !self.id.is_empty())?.1 > self.namespace_id
+        if let Some((name, id)) = &self.name_and_id
+            && namespace_of(&mut client)?.is_some_and(|(_, present)| present > *id)
         {
             return Err(replaced(name));
         }
@@ -364,17 +345,11 @@ impl Cluster {
     }
 }
 
-/// The name and the id of the connection's namespace, as far as the server tells them.
-fn namespace_of(client: &mut Client, has_info: bool) -> Result<(Option<String>, Option<u32>)> {
-    let text = |reply: &Reply| String::from_utf8_lossy(reply.as_bytes().unwrap_or_default()).into_owned();
-    if has_info {
-        let info = client.text(&["INFO", "clockwise"])?;
-        let id = field(&info, "namespace_id").and_then(|id| id.parse().ok());
-        return Ok((field(&info, "namespace").map(str::to_owned), id));
-    }
+/// The name and the id of the connection's namespace. The question needs no right.
+fn namespace_of(client: &mut Client) -> Result<Option<(String, u32)>> {
     Ok(match client.call(&[b"HELLO", b"3", b"CW.NAMESPACE"])?.as_elements() {
-        Some([name, Reply::Integer(id)]) => (Some(text(name)), u32::try_from(*id).ok()),
-        _ => (None, None),
+        Some([name, Reply::Integer(id)]) => u32::try_from(*id).ok().map(|id| (text_of(name), id)),
+        _ => None,
     })
 }
 
@@ -391,7 +366,7 @@ pub(crate) fn require_strict_quorums(client: &mut Client) -> Result<bool> {
 }
 
 fn replaced(name: &str) -> Error {
-    Error { kind: ErrorKind::Conflict, message: format!("namespace {name} was replaced meanwhile") }
+    err!(Conflict, "namespace {name} was replaced meanwhile")
 }
 
 /// Longest wait for the reply to a command that reads or writes this many bytes.

@@ -1,6 +1,6 @@
 //! A key with all its values, independent of any cluster, and the order in which keys are read.
 
-use crate::spooled::SpooledCollection;
+use crate::{err, spooled::SpooledCollection};
 use bytes::Bytes;
 use clockwise_commands::{
     collection::{Collection, ValueType, segments},
@@ -155,9 +155,7 @@ impl Value {
         let behind_entries =
             self.blocks().skip_while(|block| block.as_ref().is_ok_and(|it| it.shown_len() == it.len()));
         let state = StreamState::of(behind_entries.collect::<crate::Result<Vec<_>>>()?.iter().flatten());
-        let damaged =
-            || crate::Error { kind: crate::ErrorKind::Invalid, message: "a stream is damaged".to_owned() };
-        state.map(Some).ok_or_else(damaged)
+        state.map(Some).ok_or_else(|| err!(Invalid, "a stream is damaged"))
     }
 
     /// A hash of the items. Only that of a list depends on their order.

@@ -1,14 +1,13 @@
 //! Errors that several modules report.
 
-use crate::{Error, ErrorKind};
+use crate::{Error, ErrorKind, err};
 
 /// A reply of an unexpected form.
 pub(crate) fn strange_reply(address: &str, command: &str) -> Error {
-    let message = format!("{address} gave an answer to {command} that this version does not understand");
-    Error { kind: ErrorKind::Incompatible, message }
+    err!(Incompatible, "{address} gave an answer to {command} that this version does not understand")
 }
 
-/// Prefixes the message of an error.
-pub(crate) fn within(context: impl std::fmt::Display, error: Error) -> Error {
-    Error { message: format!("{context}: {}", error.message), ..error }
+/// An error that is retried, or not, like this reply of a server.
+pub(crate) fn refused(reply: &str) -> Error {
+    Error { kind: ErrorKind::Refused(reply.to_owned()), message: reply.to_owned() }
 }

@@ -6,7 +6,7 @@
 mod servers;
 
 use crate::{
-    Cluster, Entry, Error, ErrorKind, Progress, ReplyError, Result,
+    Cluster, Entry, Progress, ReplyError, Result, err,
     foreign::{free_bytes, may_evict, number},
     retry::Retry,
 };
@@ -228,7 +228,7 @@ impl EvictionWatch {
         if self.is_allowed || !self.has_evicted {
             return Ok(());
         }
-        Err(Error { kind: ErrorKind::DataLoss, message: format!("{why}, or give --allow-eviction") })
+        Err(err!(DataLoss, "{why}, or give --allow-eviction"))
     }
 
     fn servers(&self) -> MutexGuard<'_, ServerWatch> {

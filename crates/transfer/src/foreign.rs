@@ -2,10 +2,16 @@
 
 use crate::{Error, ErrorKind, Result};
 use clockwise_admin::{Credentials, client::Client};
+use clockwise_wire::resp::Reply;
 
 /// The code of an error reply, for those of Redis that [`ReplyError`](crate::ReplyError) lacks. Empty for other errors.
 pub(crate) fn code_of(error: &Error) -> &str {
     error.reply().and_then(|reply| reply.split(' ').next()).unwrap_or_default()
+}
+
+/// A reply that is a string, as text. Any other reply counts as empty.
+pub(crate) fn text_of(reply: &Reply) -> String {
+    String::from_utf8_lossy(reply.as_bytes().unwrap_or_default()).into_owned()
 }
 
 /// A field of `INFO`.

@@ -4,8 +4,9 @@
 //! A failed request is repeated by itself, so that a restart of a server does not lose the parts before it.
 
 use crate::{
-    Cluster, Error, ErrorKind, Key, Kind, Progress, ReplyError, Result, Sibling, Value,
-    parts::{PartJoiner, distinct},
+    Cluster, Key, Kind, Progress, ReplyError, Result, Sibling, Value,
+    error::refused,
+    parts::PartJoiner,
     pipelines::Pipelines,
     retry::{Retry, Setback},
     spooled::{regroup, sorted},
@@ -107,12 +108,7 @@ impl<'a> LargeTransfer<'a> {
                 parts.push(items);
             }
         }
-        let value = match parts.finish() {
-            // Pages have the members in the order of their hashes.
-            Some(set @ Value::Collection(_)) if root.kind() == ValueType::Set => Some(distinct(set)?),
-            other => other,
-        };
-        Ok(value.map(|value| Sibling { value, kind: Kind::Register, expires_ms }))
+        Ok(parts.finish_pages()?.map(|value| Sibling { value, kind: Kind::Register, expires_ms }))
     }
 
     /// Stores all parts but the last, which no client sees. Returns the command that completes the collection and replaces the key.
@@ -168,9 +164,4 @@ impl<'a> LargeTransfer<'a> {
         pipeline.push_owned(command)?;
         pipeline.receive()
     }
-}
-
-/// An error that is retried, or not, like this reply of a server.
-fn refused(text: &str) -> Error {
-    Error { kind: ErrorKind::Refused(text.to_owned()), message: text.to_owned() }
 }

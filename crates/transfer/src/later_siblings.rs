@@ -6,7 +6,6 @@
 use crate::{
     Entry, Key, Kind, ReplyError, Result, Sibling, Value,
     entry::now_ms,
-    error::within,
     pipelines::{Pipeline, Pipelines},
     reader::parse_sibling,
     retry::{Retry, Setback},
@@ -125,7 +124,7 @@ impl LaterSiblings<'_> {
     fn recover(&mut self, key: &Key, setback: Setback) -> Result<()> {
         self.retry
             .failed(setback)
-            .map_err(|error| within(format_args!("key {key} could not be written"), error))?;
+            .map_err(|error| error.context(format_args!("key {key} could not be written")))?;
         self.pipelines.reset();
         Ok(())
     }

@@ -62,3 +62,5 @@ pub use pace::Pace;
 pub use progress::Progress;
 pub use reader::Reader;
 pub use writer::Writer;
+
+use clockwise_admin::{bail, err};

@@ -1,6 +1,6 @@
 //! Finds and creates the namespaces of a cluster, with `CW.NAMESPACE`.
 
-use crate::{Error, ErrorKind, ReplyError, Result, entry::Namespace};
+use crate::{ReplyError, Result, entry::Namespace, err};
 use clockwise_admin::client::Client;
 use serde::{Deserialize, Deserializer, de};
 use std::time::Duration;
@@ -72,10 +72,10 @@ pub(crate) fn list(client: &mut Client) -> Result<Vec<NamespaceDefinition>> {
 }
 
 pub(crate) fn find(client: &mut Client, name: &str) -> Result<NamespaceDefinition> {
-    list(client)?.into_iter().find(|it| it.name == name).ok_or_else(|| Error {
-        kind: ErrorKind::NotFound,
-        message: format!("there is no namespace {name}: see `clockwise namespace list`"),
-    })
+    list(client)?
+        .into_iter()
+        .find(|it| it.name == name)
+        .ok_or_else(|| err!(NotFound, "there is no namespace {name}: see `clockwise namespace list`"))
 }
 
 /// Adds a namespace without a user and without a limit.

@@ -60,6 +60,15 @@ impl PartJoiner {
         Some(Value::Spooled(self.spooler.finish(kind)))
     }
 
+    /// The same for the pages of a stored collection, which have the members of a set in the order of their hashes.
+    pub(crate) fn finish_pages(self) -> Result<Option<Value>> {
+        let is_set = self.kind == Some(ValueType::Set);
+        match self.finish() {
+            Some(set @ Value::Collection(_)) if is_set => distinct(set).map(Some),
+            other => Ok(other),
+        }
+    }
+
     /// Puts the parts before the items of the first collection. False: the siblings have no collection of the parts' type.
     pub(crate) fn prepend_to(mut self, siblings: &mut [Sibling]) -> Result<bool> {
         if self.is_empty() {

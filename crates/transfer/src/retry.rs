@@ -2,7 +2,7 @@
 //!
 //! Retries are safe: reads change nothing, and an entry replaces whatever an earlier attempt has left.
 
-use crate::{Cluster, Error, ErrorKind, Progress, ReplyError, Result, cluster::AVOID_FAILED, error::within};
+use crate::{Cluster, Error, ErrorKind, Progress, ReplyError, Result, cluster::AVOID_FAILED};
 use clockwise_admin::{amounts::span, client::Client};
 use std::{
     thread,
@@ -65,7 +65,7 @@ impl Backoff {
     pub(crate) fn failed(&mut self, error: Error) -> Result<()> {
         let waited = self.failing_since.get_or_insert_with(Instant::now).elapsed();
         if waited >= self.patience {
-            return Err(within(format_args!("gave up after {}", span(waited.as_millis() as u64)), error));
+            return Err(error.context(format_args!("gave up after {}", span(waited.as_millis() as u64))));
         }
         self.progress.set_obstacle(Some(error.message));
         thread::sleep(self.pause);

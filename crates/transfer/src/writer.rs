@@ -19,7 +19,6 @@ pub(crate) use filling::RefusedKeys;
 use crate::{
     Cluster, Entry, Error, Key, Kind, Pace, Progress, Result, Sibling, Value,
     entry::now_ms,
-    error::within,
     evictions::EvictionWatch,
     large::LargeTransfer,
     later_siblings::{Added, LaterSiblings},
@@ -432,7 +431,7 @@ impl Writer {
             *expires_ms,
             self.only_missing,
         );
-        staged.map(Some).map_err(|error| within(format_args!("key {key} could not be written"), error))
+        staged.map(Some).map_err(|error| error.context(format_args!("key {key} could not be written")))
     }
 
     /// Takes replies from the connections with the most entries, until no more than this weight is unacknowledged.
@@ -471,7 +470,7 @@ impl Writer {
         };
         let next = next.map_err(|Setback { server, error }| Setback {
             server,
-            error: within(format_args!("key {} could not be written", entry.key), error),
+            error: error.context(format_args!("key {} could not be written", entry.key)),
         });
         if let Some(refusal) = next.as_ref().err().and_then(|it| it.error.decoded())
             && self.only_missing

@@ -90,7 +90,7 @@ fn prepare_new(members: &Members, target: &TargetLayout, pace: Option<u64>) -> R
             let context = format!("the new server {number} does not take the limit on copying");
             connected
                 .and_then(|(mut client, _)| send_pace(&mut client, pace))
-                .map_err(|error| error.context(&context))?;
+                .map_err(|error| error.context(context))?;
         }
     }
     Ok(())

@@ -4,54 +4,87 @@ use crate::{
     flags::read_secret_file,
     out::{self, CommandResult},
 };
-use clap::ValueEnum;
+use clap::{Args, ValueEnum};
 use clockwise_admin::{Credentials, address::ServerList};
 use clockwise_tls::{
     client::Connector,
     foreign::{CertificateCheck, Fingerprint, ForeignTrust},
 };
-use std::path::Path;
+use std::path::PathBuf;
 
 const REDIS_PORT: u16 = 6379;
 
 #[derive(Clone, Copy, ValueEnum)]
-pub(super) enum TlsVerify {
+enum TlsVerify {
     Full,
     Ca,
     None,
 }
 
-/// The values of the flags that begin with `flag`.
-pub(super) struct RedisLogin<'a> {
-    pub(super) flag: &'static str,
-    /// The password has no flag, because others on a machine can see flags.
-    pub(super) password_variable: &'static str,
-    pub(super) user: Option<&'a str>,
-    pub(super) password_file: Option<&'a Path>,
-    pub(super) cacert: Option<&'a Path>,
-    pub(super) cert: Option<&'a Path>,
-    pub(super) key: Option<&'a Path>,
-    pub(super) sni: Option<&'a str>,
-    pub(super) tls_verify: Option<TlsVerify>,
-    pub(super) fingerprints: &'a [Fingerprint],
+/// The flags that begin with `--from-`.
+pub(super) type SourceLogin = RedisLogin<true>;
+/// The flags that begin with `--to-`.
+pub(super) type TargetLogin = RedisLogin<false>;
+
+/// How to log in at a Redis. The ids differ from those of the cluster's flags, which the same commands have.
+#[derive(Args)]
+pub(super) struct RedisLogin<const IS_SOURCE: bool> {
+    #[arg(long = Self::either("from-user", "to-user"), value_name = "NAME", requires = Self::URL_ID)]
+    #[arg(help = format!("User at the {}", Self::ROLE))]
+    redis_user: Option<String>,
+    #[arg(long = Self::either("from-password-file", "to-password-file"), value_name = "FILE", requires = Self::URL_ID)]
+    #[arg(help = format!("File with the password of the {} [default: the URL, else {}]", Self::ROLE, Self::VARIABLE))]
+    redis_password_file: Option<PathBuf>,
+    #[arg(long = Self::either("from-cacert", "to-cacert"), value_name = "FILE", requires = Self::URL_ID)]
+    #[arg(help = format!("Certificates of the CAs of the {}, as PEM [default: those of the system]", Self::ROLE))]
+    redis_cacert: Option<PathBuf>,
+    #[arg(long = Self::either("from-cert", "to-cert"), value_name = "FILE", requires = Self::URL_ID)]
+    #[arg(help = format!("Client certificate for the {}, as PEM", Self::ROLE))]
+    cert: Option<PathBuf>,
+    #[arg(long = Self::either("from-key", "to-key"), value_name = "FILE", requires = "cert")]
+    #[arg(help = format!("Private key of {0}-cert, as PEM [default: the file of {0}-cert]", Self::FLAG))]
+    key: Option<PathBuf>,
+    #[arg(long = Self::either("from-sni", "to-sni"), value_name = "NAME", requires = Self::URL_ID)]
+    #[arg(help = format!("Name to ask the {} for in TLS, and to accept in its certificate [default: the host of {}]", Self::ROLE, Self::FLAG))]
+    sni: Option<String>,
+    #[arg(long = Self::either("from-tls-verify", "to-tls-verify"), value_name = "WHAT", requires = Self::URL_ID)]
+    #[arg(help = format!("What to check in the certificate of the {}: CA and name, only the CA, or nothing [default: full]", Self::ROLE))]
+    tls_verify: Option<TlsVerify>,
+    /// Trust only the certificate with this SHA-256, instead of a CA. Repeat the flag for more
+    #[arg(long = Self::either("from-fingerprint", "to-fingerprint"), value_name = "HEX", requires = Self::URL_ID)]
+    #[arg(conflicts_with_all = ["redis_cacert", "tls_verify"])]
+    fingerprints: Vec<Fingerprint>,
 }
 
-impl RedisLogin<'_> {
+impl<const IS_SOURCE: bool> RedisLogin<IS_SOURCE> {
+    /// The flag with the URL, and its id.
+    const FLAG: &'static str = Self::either("--from", "--to");
+    const URL_ID: &'static str = Self::either("from", "to");
+    const ROLE: &'static str = Self::either("source", "target");
+    /// The password has no flag, because others on a machine can see flags.
+    const VARIABLE: &'static str = Self::either("CLOCKWISE_FROM_PASSWORD", "CLOCKWISE_TO_PASSWORD");
+
+    const fn either(of_source: &'static str, of_target: &'static str) -> &'static str {
+        if IS_SOURCE { of_source } else { of_target }
+    }
+
+    /// The login for the Redis. That of the cluster is never sent there.
     pub(super) fn credentials(&self, url: &ServerList) -> CommandResult<Credentials> {
-        let flag = self.flag;
-        let password = match self.password_file {
+        let flag = Self::FLAG;
+        let password = match &self.redis_password_file {
             Some(file) => Some(read_secret_file(&format!("{flag}-password-file"), file)?),
-            None => url.password.clone().or_else(|| std::env::var(self.password_variable).ok()),
+            None => url.password.clone().or_else(|| std::env::var(Self::VARIABLE).ok()),
         };
         let (user, password) =
-            (self.user.map(str::to_owned).or(url.user.clone()), password.filter(|it| !it.is_empty()));
+            (self.redis_user.clone().or(url.user.clone()), password.filter(|it| !it.is_empty()));
         if user.is_some() && password.is_none() {
             return Err(
                 format!("a user of the Redis needs a password: give {flag}-password-file FILE").into()
             );
         }
         let has_tls = url.tls == Some(true)
-            || self.cacert.or(self.cert).is_some()
+            || self.redis_cacert.is_some()
+            || self.cert.is_some()
             || self.sni.is_some()
             || self.tls_verify.is_some()
             || !self.fingerprints.is_empty();
@@ -60,11 +93,11 @@ impl RedisLogin<'_> {
     }
 
     fn connector(&self, address: &str) -> Result<Connector, String> {
-        let flag = self.flag;
+        let (flag, cacert) = (Self::FLAG, self.redis_cacert.as_deref());
         let check = match self.tls_verify {
-            _ if !self.fingerprints.is_empty() => CertificateCheck::Pinned(self.fingerprints.to_vec()),
+            _ if !self.fingerprints.is_empty() => CertificateCheck::Pinned(self.fingerprints.clone()),
             None | Some(TlsVerify::Full) => CertificateCheck::Full,
-            Some(TlsVerify::Ca) if self.cacert.is_none() => {
+            Some(TlsVerify::Ca) if cacert.is_none() => {
                 return Err(format!(
                     "{flag}-tls-verify ca needs {flag}-cacert: anyone can get a certificate from a public CA"
                 ));
@@ -78,13 +111,13 @@ impl RedisLogin<'_> {
             }
         };
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host).to_owned();
-        let trust = ForeignTrust { flag, host, sni: self.sni.map(str::to_owned), check };
-        Connector::foreign(self.cacert, self.cert.map(|cert| (cert, self.key.unwrap_or(cert))), trust)
-            .map_err(|why| {
-                ["-cacert", "-cert", "-key"]
-                    .iter()
-                    .fold(why, |why, it| why.replace(&format!("-{it}"), &format!("{flag}{it}")))
-            })
+        let trust = ForeignTrust { flag, host, sni: self.sni.clone(), check };
+        let identity = self.cert.as_deref().map(|cert| (cert, self.key.as_deref().unwrap_or(cert)));
+        Connector::foreign(cacert, identity, trust).map_err(|why| {
+            ["-cacert", "-cert", "-key"]
+                .iter()
+                .fold(why, |why, it| why.replace(&format!("-{it}"), &format!("{flag}{it}")))
+        })
     }
 }
 
@@ -96,4 +129,24 @@ pub(super) fn parse_redis_url(flag: &str, url: &str) -> Result<ServerList, Strin
     parsed.ok().filter(|list| list.servers.len() == 1).ok_or(format!(
         "{flag} takes one server as redis[s]://HOST:PORT, optionally with USER:PASSWORD@ before the host and a database from /0 to /15"
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::parse_redis_url;
+
+    #[test]
+    fn the_port_of_the_source_may_be_left_out() {
+        for (url, server, database) in [
+            ("redis://cache", "cache:6379", None),
+            ("cache:1", "cache:1", None),
+            ("rediss://a:p/w@[::1]/3", "[::1]:6379", Some(3)),
+        ] {
+            let list = parse_redis_url("--from", url).unwrap();
+            assert_eq!((&list.servers[0][..], list.database), (server, database));
+        }
+        for wrong in ["", "s3://bucket", "redis://a:1,b:2", "redis://a:1/16", "redis://a:x"] {
+            assert!(parse_redis_url("--from", wrong).is_err(), "{wrong}");
+        }
+    }
 }

@@ -20,7 +20,7 @@ use crate::{
     entry::{Namespace, now_ms},
     namespaces::NamespaceDefinition,
     parts::take_leading_parts,
-    reader::{self, EntrySource, ReadOptions},
+    reader::{EntrySource, ReadOptions},
 };
 use clockwise_admin::{
     Credentials,
@@ -70,7 +70,7 @@ impl Origin for RunningCluster<'_> {
     }
 
     fn entries(&self, namespaces: &[NamespaceDefinition]) -> Box<dyn EntrySource> {
-        self.1.clone().with_namespaces(namespaces.iter().map(|it| it.place)).source(reader::ALL)
+        self.1.clone().with_namespaces(namespaces.iter().map(|it| it.place)).source()
     }
 
     fn flushes(&self, namespaces: &[NamespaceDefinition]) -> Vec<NotedFlush> {

@@ -9,7 +9,7 @@ use crate::{
     Cluster, Progress, Reader,
     entry::Namespace,
     namespaces::{self, EDIT_TIMEOUT, NamespaceDefinition},
-    reader::{self, ReadOptions},
+    reader::ReadOptions,
     retry::Retry,
 };
 use std::collections::BTreeMap;
@@ -117,7 +117,7 @@ impl<'a> Destinations<'a> {
         let is_read =
             mode != RestoreMode::Replace && (mode != RestoreMode::OnlyMissing || room_bytes.is_some());
         let entries = match self.cluster_of(keyspace) {
-            Some(cluster) if is_read => Some(Reader::new(&cluster, reading).entries(reader::ALL)),
+            Some(cluster) if is_read => Some(Reader::new(&cluster, reading).entries()),
             _ => None,
         };
         let title = keyspace

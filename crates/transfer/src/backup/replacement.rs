@@ -2,7 +2,7 @@
 
 use super::error::Result;
 use crate::{
-    Cluster, Error, ErrorKind, Progress, ReplyError,
+    Cluster, Progress, ReplyError, err,
     namespaces::{self, EDIT_TIMEOUT, NamespaceDefinition},
     retry::Retry,
 };
@@ -65,8 +65,7 @@ impl Replacement {
             if 2 * behind.count() < owners.len() {
                 return Ok(());
             }
-            let message = "no majority of its owners has confirmed the switch".to_owned();
-            Err(Error { kind: ErrorKind::Unavailable, message })
+            Err(err!(Unavailable, "no majority of its owners has confirmed the switch"))
         });
         self.is_switched = switched.is_ok();
         Ok(switched.map_err(|why| format!("namespace {name} has either all its old keys or all of the backup: {why}. Run the command again"))?)

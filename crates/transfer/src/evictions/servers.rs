@@ -1,7 +1,7 @@
 //! The room and the evictions of each server. All keyspaces of a transfer share this, so the number of polls does not depend on them.
 
 use crate::{
-    Cluster, Error, ErrorKind, Key, Progress, ReplyError, Result,
+    Cluster, ErrorKind, Key, Progress, ReplyError, Result, bail,
     cluster::AVOID_FAILED,
     entry::Namespace,
     foreign::{may_evict, number},
@@ -138,10 +138,10 @@ impl ServerWatch {
                 return Ok(());
             };
             if waited >= FLUSH_WAIT {
-                let message = format!(
+                bail!(
+                    DataLoss,
                     "{address} is nearly full, and may evict other keys for key {key}: make room, or give --allow-eviction"
                 );
-                return Err(Error { kind: ErrorKind::DataLoss, message });
             }
             pause = POLL.min(2 * pause);
         }

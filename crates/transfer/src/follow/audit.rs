@@ -43,61 +43,52 @@ impl PeriodicAudit {
     }
 }
 
-/// What the last audit has found out about the values of the copies.
-#[derive(Clone, Copy, Default, Debug)]
-pub struct AuditedValues {
-    /// Keys that a client of the cluster has changed. Their values are newer, so they stay.
-    pub changed: u64,
+/// Lists the whole cluster, and reads each copy that was written since it was last read back. No scan may be under way.
+/// Returns how many a client of the cluster has changed.
+pub(super) fn count_changed(follower: &mut Follower, sides: &mut LiveSides<'_>) -> Result<u64> {
+    let (mut found, mut unknown, mut gathered) = (CopyComparison::default(), 0, Vec::new());
+    follower.is_listing = false;
+    loop {
+        for (key, digest) in follower.list_page(sides)?.unwrap_or_default() {
+            match follower.ledger.get(&key) {
+                Some(copy) if copy.needs_read(digest) => gathered.push((key, digest)),
+                Some(_) => {}
+                None => unknown += 1,
+            }
+        }
+        while gathered.len() >= GATHERED_KEYS || !follower.is_listing && !gathered.is_empty() {
+            found.read_batch(&mut gathered, &mut follower.ledger, sides)?;
+        }
+        if !follower.is_listing {
+            break;
+        }
+    }
+    if !follower.ledger.has_overflowed {
+        follower.extra_keys = unknown;
+    }
+    if found.vanished > 0 && sides.writer.has_evicted()? {
+        found.vanished = 0;
+    }
+    Ok(found.changed + found.vanished)
 }
 
-impl AuditedValues {
-    /// Lists the whole cluster, and reads each copy that was written since it was last read back. No scan may be under way.
-    pub(super) fn find(follower: &mut Follower, sides: &mut LiveSides<'_>) -> Result<AuditedValues> {
-        let (mut found, mut unknown, mut gathered) = (CopyComparison::default(), 0, Vec::new());
-        follower.is_listing = false;
-        loop {
-            for (key, digest) in follower.list_page(sides)?.unwrap_or_default() {
-                match follower.ledger.get(&key) {
-                    Some(copy) if copy.needs_read(digest) => gathered.push((key, digest)),
-                    Some(_) => {}
-                    None => unknown += 1,
-                }
-            }
-            while gathered.len() >= GATHERED_KEYS || !follower.is_listing && !gathered.is_empty() {
-                found.read_batch(&mut gathered, &mut follower.ledger, sides)?;
-            }
-            if !follower.is_listing {
-                break;
+/// Keys for which the ledger had no room have no fingerprints, so only the source can tell that they are changed or lost.
+pub(super) fn compare_unrecorded(
+    changed: &mut u64,
+    follower: &Follower,
+    sides: &LiveSides<'_>,
+) -> Result<()> {
+    // The session knows the present masters and databases.
+    let mut source = sides.watched.session.source.clone();
+    source.options.patience = sides.cluster.patience();
+    compare(&source, sides.cluster, &sides.progress, &mut |different| {
+        if !different.is_skipped() && follower.ledger.get(&different.key).is_none() {
+            *changed += 1;
+            if *changed <= NAMED_KEYS {
+                sides.progress.warn(different.to_string());
             }
         }
-        if !follower.ledger.has_overflowed {
-            follower.extra_keys = unknown;
-        }
-        if found.vanished > 0 && sides.writer.has_evicted()? {
-            found.vanished = 0;
-        }
-        Ok(AuditedValues { changed: found.changed + found.vanished })
-    }
-
-    /// Keys for which the ledger had no room have no fingerprints, so only the source can tell that they are changed or lost.
-    pub(super) fn compare_unrecorded(&mut self, follower: &Follower, sides: &LiveSides<'_>) -> Result<()> {
-        // The session knows the present masters and databases, but not where keys go.
-        let source = sides
-            .watched
-            .session
-            .source
-            .clone()
-            .moved_to(sides.source.moved_to)
-            .with_patience(sides.cluster.patience());
-        compare(&source, sides.cluster, &sides.progress, &mut |different| {
-            if !different.is_skipped() && follower.ledger.get(&different.key).is_none() {
-                self.changed += 1;
-                if self.changed <= NAMED_KEYS {
-                    sides.progress.warn(different.to_string());
-                }
-            }
-            Ok(())
-        })
-        .map(drop)
-    }
+        Ok(())
+    })
+    .map(drop)
 }

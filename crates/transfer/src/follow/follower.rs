@@ -7,7 +7,7 @@ use super::{
     throttle::KeyThrottle,
 };
 use crate::{
-    Entry, Error, ErrorKind, Key, Result,
+    Entry, Error, Key, Result, bail, err,
     redis::{
         SourceBatch, SourceKey,
         changes::{SourceChanges, Untold},
@@ -175,10 +175,10 @@ impl Follower {
             self.lossy_listings += 1;
             self.scan_again(sides);
         } else {
-            let message = format!(
+            bail!(
+                DataLoss,
                 "the cluster keeps losing copied keys, and lacks {lost}: stop the clients that delete them"
             );
-            return Err(Error { kind: ErrorKind::DataLoss, message });
         }
         Ok(None)
     }
@@ -256,8 +256,10 @@ impl Follower {
             return Ok(None);
         };
         if self.deletes_extra && self.written_keys == 0 && self.ledger.is_empty() && !keys.is_empty() {
-            let message = "the source has no keys, so --delete-extra would delete all keys of the cluster: check --from".to_owned();
-            return Err(Error { kind: ErrorKind::DataLoss, message }.into());
+            bail!(
+                DataLoss,
+                "the source has no keys, so --delete-extra would delete all keys of the cluster: check --from"
+            );
         }
         let keys = keys.into_iter().map(|(key, _)| key);
         sides.ask(keys.filter(|key| !self.ledger.get(key).is_some_and(|it| it.is_seen)).collect());
@@ -327,11 +329,11 @@ impl Follower {
         if !self.distrusts_source {
             return Ok(());
         }
-        let message = format!(
+        Err(err!(
+            DataLoss,
             "the source may have lost writes in a restart or failover: key {key} differs from its copy. The cluster keeps the copy, \
              which export --to can write back. To take the source as it is, follow it with --delete-extra --accept-restart"
-        );
-        Err(Error { kind: ErrorKind::DataLoss, message })
+        ))
     }
 
     /// Names a key once. An earlier copy would pass for its value, so that copy is deleted, unless only a right is missing.
@@ -355,7 +357,5 @@ impl Follower {
 }
 
 pub(super) fn too_many_keys() -> Error {
-    let message =
-        "the source has too many keys to remember which ones were copied: add --delete-extra".to_owned();
-    Error { kind: ErrorKind::Invalid, message }
+    err!(Invalid, "the source has too many keys to remember which ones were copied: add --delete-extra")
 }

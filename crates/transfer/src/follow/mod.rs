@@ -21,7 +21,6 @@ mod target;
 mod throttle;
 pub mod verify;
 
-pub use audit::AuditedValues;
 pub use target::has_keys;
 
 use crate::{
@@ -79,8 +78,8 @@ pub struct Mirrored {
     pub skipped: u64,
     /// See [`Mirror::complete_at_ms`].
     pub complete_at_ms: Option<u64>,
-    /// What a follower has found in the cluster at its end.
-    pub values: AuditedValues,
+    /// Keys that a client of the cluster has changed, as a follower finds at its end. Their values are newer, so they stay.
+    pub changed: u64,
     /// The copy may differ from the source in other keys too. A warning says why.
     pub is_doubtful: bool,
 }
@@ -109,7 +108,7 @@ impl<'a> Mirror<'a> {
         skip: &'a mut dyn FnMut(SkippedKey) -> io::Result<()>,
     ) -> Result<Mirror<'a>> {
         let MirrorOptions { follows, deletes_extra, accepts_restart } = options;
-        if !deletes_extra && source.selection.pattern.is_none() && source.keys() > LEDGER_KEYS as u64 {
+        if !deletes_extra && source.options.pattern.is_none() && source.keys() > LEDGER_KEYS as u64 {
             return Err(follower::too_many_keys());
         }
         let watched = if follows {
@@ -200,7 +199,7 @@ impl<'a> Mirror<'a> {
         {
             self.sides.progress.set_following(current_at, self.follower.is_scanning());
             let paced_ms =
-                (ROUND_BYTES * 1_000 / self.sides.source.limits.pace.bytes_per_second()).min(1_000);
+                (ROUND_BYTES * 1_000 / self.sides.source.options.limits.pace.bytes_per_second()).min(1_000);
             let round = if is_urgent { ROUND } else { ROUND.max(Duration::from_millis(paced_ms)) };
             thread::sleep(round.saturating_sub(began.elapsed()));
         }
@@ -256,7 +255,7 @@ impl<'a> Mirror<'a> {
     /// Checks the whole copy, and again after lost keys were rewritten: the client that has consumed them may still be at work.
     fn audit_last(&mut self, result: &mut Mirrored) -> Result<()> {
         for _ in 0..=follower::REPAIRS {
-            result.values = AuditedValues::find(&mut self.follower, &mut self.sides)?;
+            result.changed = audit::count_changed(&mut self.follower, &mut self.sides)?;
             if self.follower.lossy_listings == 0 {
                 if self.follower.extra_keys > 0 {
                     result.is_doubtful |= self.follower.deletes_extra;
@@ -285,7 +284,7 @@ impl<'a> Mirror<'a> {
         }
         self.audit_last(result)?;
         if self.follower.ledger.has_overflowed {
-            result.values.compare_unrecorded(&self.follower, &self.sides)?;
+            audit::compare_unrecorded(&mut result.changed, &self.follower, &self.sides)?;
         }
         // The last round must begin after that time.
         let mut is_last = false;

@@ -120,7 +120,7 @@ impl ReadBack {
             let asked_at = Instant::now();
             if !self.page.is_empty() {
                 let bytes = self.found.read_batch(&mut self.page, ledger, sides)?;
-                let paced_ms = bytes * 1_000 / sides.source.limits.pace.bytes_per_second();
+                let paced_ms = bytes * 1_000 / sides.source.options.limits.pace.bytes_per_second();
                 self.due = asked_at + Duration::from_millis(paced_ms);
             } else if let Some(page) = listing.next() {
                 // A key without a digest is read at the end in any case.

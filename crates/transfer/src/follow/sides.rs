@@ -6,7 +6,7 @@ use super::{
     target::{ListedCopy, listed_keys, source_of},
 };
 use crate::{
-    Cluster, Entry, Error, ErrorKind, Key, Progress, Result, Writer,
+    Cluster, Entry, Key, Progress, Result, Writer, err,
     reader::Stream,
     redis::{
         RedisSource, SourceBatch, SourceKey,
@@ -94,6 +94,6 @@ impl Sides for LiveSides<'_> {
     }
 
     fn report(&mut self, skipped: SkippedKey) -> Result<()> {
-        (self.skip)(skipped).map_err(|error| Error { kind: ErrorKind::Local, message: error.to_string() })
+        (self.skip)(skipped).map_err(|error| err!(Local, "{error}"))
     }
 }

@@ -12,8 +12,8 @@ pub(super) type ListedCopy = (SourceKey, ListedDigest);
 /// The key of the source that a key of the cluster stands for. `None`: its database is not selected.
 pub(super) fn source_of(source: &RedisSource, key: &Key) -> Option<SourceKey> {
     let key = SourceKey::of(key);
-    let Some(database) = source.selection.database else { return Some(key) };
-    (key.database == source.moved_to.map_or(database, |it| it.number().into()))
+    let Some(database) = source.options.database else { return Some(key) };
+    (key.database == source.options.moved_to.map_or(database, |it| it.number().into()))
         .then_some(SourceKey { database, ..key })
 }
 
@@ -24,7 +24,7 @@ pub(super) fn listed_keys(
     progress: &Progress,
 ) -> Stream<Vec<ListedCopy>> {
     let options = ReadOptions {
-        pattern: source.selection.pattern.clone(),
+        pattern: source.options.pattern.clone(),
         progress: progress.clone(),
         ..ReadOptions::default()
     };

@@ -2,8 +2,9 @@
 
 use super::{ledger::INEXACT_EXPIRY_MS, target::listed_keys};
 use crate::{
-    Cluster, Entry, Error, ErrorKind, Key, Progress, Reader, Result, Sibling, Value,
+    Cluster, Entry, Key, Progress, Reader, Result, Sibling, Value, bail,
     entry::Quoted,
+    err,
     lines::write_bytes,
     reader::ReadOptions,
     redis::{RedisSource, SourceBatch, SourceKey, session::SourceSession},
@@ -71,9 +72,7 @@ pub fn compare(
         sides.report_from(SUSPECTS)?;
     }
     if sides.session.may_have_restarted {
-        let message =
-            "the source may have restarted, so not all keys may be compared: repeat the command".to_owned();
-        return Err(Error { kind: ErrorKind::Conflict, message });
+        bail!(Conflict, "the source may have restarted, so not all keys may be compared: repeat the command");
     }
     let keys = progress.view().keys;
     progress.begin("listing the cluster");
@@ -121,10 +120,8 @@ impl SideComparison<'_> {
                 let copy =
                     copies.next_if(|copy| !copy.as_ref().is_ok_and(|it| it.key != target)).transpose()?;
                 // The bytes of the original have been counted.
-                self.source
-                    .limits
-                    .pace
-                    .take(copy.as_ref().map_or(0, Entry::bytes).saturating_sub(entry.bytes()));
+                let uncounted = copy.as_ref().map_or(0, Entry::bytes).saturating_sub(entry.bytes());
+                self.source.options.limits.pace.take(uncounted);
                 let how = difference(
                     entry.siblings.first(),
                     copy.as_ref().map_or(&[], |it| &it.siblings),
@@ -151,7 +148,7 @@ impl SideComparison<'_> {
         let reported = std::mem::take(&mut self.suspects)
             .into_iter()
             .try_for_each(|(key, how)| (self.report)(DifferentKey { key, how }));
-        reported.map_err(|error| Error { kind: ErrorKind::Local, message: error.to_string() })
+        reported.map_err(|error| err!(Local, "{error}"))
     }
 }
 

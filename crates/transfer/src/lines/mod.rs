@@ -19,7 +19,7 @@ pub(crate) use encode::write_bytes;
 pub use encode::write_entry;
 pub use output::LineOutput;
 
-use crate::{Entry, Error, ErrorKind, Result, Sibling, Value, entry::Database, parts::PartJoiner};
+use crate::{Entry, Result, Sibling, Value, entry::Database, err, parts::PartJoiner};
 use base64::{
     alphabet,
     engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig},
@@ -106,11 +106,6 @@ impl<R: Read> LineReader<R> {
         LineReader { string_bytes, ..self }
     }
 
-    /// The number of the last line that was read, from 1.
-    pub fn line_number(&self) -> u64 {
-        self.lines.number()
-    }
-
     fn read(&mut self) -> Result<Option<Entry>, String> {
         let Some((mut entry, PartNumber { part, parts })) = self.read_line()? else { return Ok(None) };
         let missing = |part, entry: &Entry| {
@@ -159,9 +154,6 @@ impl<R: Read> Iterator for LineReader<R> {
     type Item = Result<Entry>;
 
     fn next(&mut self) -> Option<Result<Entry>> {
-        let read = self.read();
-        let named =
-            |why| Error { kind: ErrorKind::Invalid, message: format!("line {}: {why}", self.line_number()) };
-        read.map_err(named).transpose()
+        self.read().map_err(|why| err!(Invalid, "line {}: {why}", self.lines.number())).transpose()
     }
 }

@@ -8,8 +8,9 @@ mod templates;
 mod value;
 
 use crate::{
-    Entry, Error, ErrorKind, Key, Result,
+    Entry, Key, Result,
     entry::{Database, Quoted},
+    err,
     lines::TargetDatabase,
     skipped::{SkipReason, SkippedKey},
 };
@@ -326,7 +327,7 @@ impl Iterator for RdbReader<'_> {
         }
         let failed = |why| {
             self.section = FileSection::Nothing;
-            Error { kind: ErrorKind::Invalid, message: format!("byte {}: {why}", self.input.position()) }
+            err!(Invalid, "byte {}: {why}", self.input.position())
         };
         found.map_err(failed).transpose()
     }

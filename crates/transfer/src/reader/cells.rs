@@ -15,7 +15,6 @@ use crate::{
     Cluster, Key, ReplyError, Result,
     cluster::AVOID_FAILED,
     entry::{CELL_SLOTS, Namespace, rank_of},
-    error::within,
     retry::{Retry, Setback},
 };
 use clockwise_core::{
@@ -286,7 +285,7 @@ impl CellScan {
         let mut others =
             self.wanted.keyspaces.iter().flatten().filter(|it| Some(**it) != self.cluster.namespace());
         if others.any(|it| (self.next_rank..end).contains(&rank_of(*it))) {
-            return Err(within("namespaces can be read only from a snapshot", cause));
+            return Err(cause.context("namespaces can be read only from a snapshot"));
         }
         self.read_by_key(why, end, baseline);
         Ok(())

@@ -6,7 +6,7 @@ use super::ReadOptions;
 use crate::{
     Cluster, Digest, Entry, Error, Key, Kind, Pace, Progress, ReplyError, Result, Sibling, Value,
     entry::Database,
-    error::{strange_reply, within},
+    error::strange_reply,
     large::LargeTransfer,
     pipelines::Pipelines,
     retry::{Retry, Setback},
@@ -203,7 +203,7 @@ impl<I: Iterator<Item = Result<Key>>> Dumps<I> {
         let reply = reply.map_err(|setback| {
             let what = format!("key {key} in slot {}", key.slot());
             Setback {
-                error: within(format_args!("{what} could not be read"), with_remedy(setback.error)),
+                error: with_remedy(setback.error).context(format_args!("{what} could not be read")),
                 ..setback
             }
         })?;
@@ -216,7 +216,7 @@ impl<I: Iterator<Item = Result<Key>>> Dumps<I> {
             let fetched = LargeTransfer::new(&self.cluster, &self.progress, key).fetch(root.clone());
             entry
                 .siblings
-                .push(fetched.map_err(|error| within(format_args!("key {key} could not be read"), error))?);
+                .push(fetched.map_err(|error| error.context(format_args!("key {key} could not be read")))?);
         }
         self.asked_bytes -= key.name().len() + REQUEST_BYTES;
         self.asked.pop_front();

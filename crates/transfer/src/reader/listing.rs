@@ -5,9 +5,9 @@
 
 use super::ReadOptions;
 use crate::{
-    Cluster, Error, ErrorKind, Key, Result,
+    Cluster, Key, Result, bail,
     entry::{Database, Namespace},
-    error::{strange_reply, within},
+    error::strange_reply,
     paging::NextPage,
     retry::{Retry, Setback},
 };
@@ -191,12 +191,10 @@ impl Listing {
                 ListedPage::parse(&reply, self.cluster.namespace(), self.with_digests)
                     .ok_or_else(|| strange_reply(client.address(), "CW.LIST"))
             })
-            .map_err(|error| Setback::at(client.address(), within("keys could not be listed", error)))?;
+            .map_err(|error| Setback::at(client.address(), error.context("keys could not be listed")))?;
         // The sorter could lose keys that come in another order than that of their slots.
         if !self.sorter.is_namespace && page.keys.iter().any(|(key, _)| u64::from(key.rank()) < first_rank) {
-            let message =
-                "keys come out of order. In a namespace, the user needs the right to INFO".to_owned();
-            return Err(Error { kind: ErrorKind::Invalid, message }.into());
+            bail!(Invalid, "{} lists keys out of order", client.address());
         }
         self.client = Some(client);
         Ok(page)

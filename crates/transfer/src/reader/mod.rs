@@ -34,7 +34,7 @@ use cells::WantedDatabases;
 use std::ops::Range;
 
 /// The [ranks](Key::rank) of all keys.
-pub const ALL: Range<u16> = 0..clockwise_core::limits::SLOTS;
+const ALL: Range<u16> = 0..clockwise_core::limits::SLOTS;
 
 /// A stream of results. It ends only when it is complete, so the reader must stop at the first error.
 pub type Stream<T> = Box<dyn Iterator<Item = Result<T>> + Send>;
@@ -71,9 +71,9 @@ impl Reader {
         self
     }
 
-    /// The entries whose keys have these ranks, in order.
-    pub fn entries(&self, ranks: Range<u16>) -> Stream<(Entry, Digest)> {
-        let (mut source, mut failure) = (self.source(ranks), None);
+    /// All entries, in order.
+    pub fn entries(&self) -> Stream<(Entry, Digest)> {
+        let (mut source, mut failure) = (self.source(), None);
         Box::new(std::iter::from_fn(move || match failure.clone() {
             // The end would say that all entries were read.
             Some(error) => Some(Err(error)),
@@ -106,11 +106,8 @@ impl Reader {
         self
     }
 
-    pub(crate) fn source(&self, ranks: Range<u16>) -> Box<dyn EntrySource> {
-        let ranks = match self.cluster.namespace().map(rank_of) {
-            Some(rank) => rank..rank + u16::from(ranks.contains(&rank)),
-            None => ranks,
-        };
+    pub(crate) fn source(&self) -> Box<dyn EntrySource> {
+        let ranks = self.cluster.namespace().map(rank_of).map_or(ALL, |rank| rank..rank + 1);
         Box::new(cells::CellScan::new(self.cluster.clone(), self.options.clone(), self.wanted.clone(), ranks))
     }
 }

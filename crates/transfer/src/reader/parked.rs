@@ -4,7 +4,7 @@ use super::{
     baseline::{Baseline, ReadEntry},
     window::WindowReader,
 };
-use crate::{Error, ErrorKind, Key, Result, Value};
+use crate::{Key, Result, Value, bail};
 use bytes::Bytes;
 use clockwise_core::{
     changes::change,
@@ -42,8 +42,7 @@ pub(super) fn parked_entries(
         let is_spooled = matches!(read.0.siblings[0].value, Value::Spooled(_));
         bytes += if is_spooled { 0 } else { read.0.bytes() };
         if bytes > PARKED_BYTES {
-            let message = format!("unfinished renames have more than {PARKED_BYTES} bytes");
-            return Err(Error { kind: ErrorKind::Unavailable, message });
+            bail!(Unavailable, "unfinished renames have more than {PARKED_BYTES} bytes");
         }
         entries.insert(key, read);
     }

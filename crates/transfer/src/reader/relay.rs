@@ -1,7 +1,7 @@
 //! Sends `CW.SNAPSHOT` through any server, and keeps the snapshot of a cell for as long as it is read.
 
 use crate::{
-    Cluster, Error, Progress, Result,
+    Cluster, Progress, Result, err,
     error::strange_reply,
     retry::{Retry, Setback},
 };
@@ -110,7 +110,7 @@ impl SnapshotSession {
             }
         };
         let spawned = thread::Builder::new().spawn(keep);
-        spawned.map_err(|error| Error { kind: crate::ErrorKind::Local, message: error.to_string() })?;
+        spawned.map_err(|error| err!(Local, "{error}"))?;
         Ok((session, address))
     }
 }

@@ -6,10 +6,7 @@ use super::{
     baseline::{Baseline, ReadEntry},
     relay::SnapshotSession,
 };
-use crate::{
-    Digest, Entry, Error, ErrorKind, Key, Result, Sibling, Value,
-    parts::{PartJoiner, distinct},
-};
+use crate::{Digest, Entry, Error, ErrorKind, Key, Result, Sibling, Value, err, parts::PartJoiner};
 use bytes::Bytes;
 use clockwise_commands::collection::{Collection, LeafWalk, Root, ValueType};
 use clockwise_core::{
@@ -31,9 +28,11 @@ const NEEDED_PART: usize = 4;
 
 /// The error of a snapshot that lacks a majority. Another attempt may succeed.
 pub(super) fn lost(NoMajority(slot): NoMajority) -> Error {
-    let message =
-        format!("slot {} could not be read: NOQUORUM too few of its owners have a snapshot", slot.number());
-    Error { kind: ErrorKind::Unavailable, message }
+    err!(
+        Unavailable,
+        "slot {} could not be read: NOQUORUM too few of its owners have a snapshot",
+        slot.number()
+    )
 }
 
 /// A key that exists.
@@ -249,11 +248,7 @@ impl WindowReader {
             drop(segments);
             return Ok(Some(Value::of_items(all)));
         }
-        match parts.finish() {
-            // Pages have the members in the order of their hashes.
-            Some(set @ Value::Collection(_)) if root.kind() == ValueType::Set => distinct(set).map(Some),
-            other => Ok(other),
-        }
+        parts.finish_pages()
     }
 }
 

@@ -6,7 +6,7 @@ use super::{
     server::{RedisServer, Topology, resharding, unfit},
     session::SourceSession,
 };
-use crate::{Error, ErrorKind, Progress, Result};
+use crate::{Progress, Result, bail};
 use std::time::{Duration, Instant};
 
 /// Commands that change keys without naming them in a feed: any key, any stream, or streams with groups.
@@ -92,13 +92,13 @@ impl WatchedSource {
             feeds.push(ChangeFeed::start(
                 server,
                 counts.is_some(),
-                source.assumes_notifications,
-                source.selection.pattern.clone(),
+                source.options.assumes_notifications,
+                source.options.pattern.clone(),
             )?);
             calls.push(counts);
         }
-        let mut unwatched =
-            WatchedSource::unwatched(&source.clone().with_patience(MASTER_PATIENCE), progress);
+        let mut unwatched = WatchedSource::unwatched(source, progress);
+        unwatched.session.source.options.patience = MASTER_PATIENCE;
         unwatched.session.is_watched = true;
         // A key that changes is read again anyway.
         unwatched.session.confirms_pages = false;
@@ -139,14 +139,10 @@ impl WatchedSource {
     pub(crate) fn reconnect(&mut self) -> Result<Continuity> {
         let old = &self.session.source;
         let connect =
-            |address: &str| RedisSource::connect(address, old.credentials.clone(), old.selection.clone());
+            |address: &str| RedisSource::connect(address, old.credentials.clone(), old.options.clone());
         let mut others = old.topology.masters().iter().filter(|it| **it != old.address);
         let new =
             connect(&old.address).or_else(|error| others.find_map(|it| connect(it).ok()).ok_or(error))?;
-        let new = new
-            .with_string_bytes(old.string_bytes)
-            .with_limits(old.limits.clone())
-            .assuming_notifications(old.assumes_notifications);
         let replaced = |these: &RedisSource, others: &RedisSource| -> u64 {
             let masters = these.masters.iter().zip(&these.histories).filter(|(_, it)| {
                 it.run_id.is_none() || others.histories.iter().all(|other| other.run_id != it.run_id)
@@ -155,10 +151,10 @@ impl WatchedSource {
         };
         let (before, after) = (replaced(old, &new), replaced(&new, old));
         if after * 2 < before && new.masters.len() >= old.masters.len() {
-            let message = format!(
+            bail!(
+                DataLoss,
                 "the source has restarted with {after} keys instead of {before}. The cluster keeps its copy, which export --to can write back"
             );
-            return Err(Error { kind: ErrorKind::DataLoss, message });
         }
         let (earlier, later) = (&old.histories, &new.histories);
         let is_kept = earlier.iter().all(|old| later.iter().any(|new| new.is_still(old)));
@@ -210,7 +206,7 @@ impl WatchedSource {
     fn inspect(&mut self, master: usize) -> Result<Option<Untold>> {
         let (source, channels) =
             (&self.session.source, self.feeds.as_ref().and_then(|feeds| feeds[master].channels));
-        let (only, topology) = (source.selection.database, (master == 0).then(|| source.topology.clone()));
+        let (only, topology) = (source.options.database, (master == 0).then(|| source.topology.clone()));
         let (calls, databases, info) = self.session.at(master, |server| {
             // Before the databases, because a `SWAPDB` can fill one.
             let calls = count_calls(server)?;

@@ -4,7 +4,7 @@
 //! about all earlier writes.
 
 use super::server::RedisServer;
-use crate::{Error, ErrorKind, Result, error::strange_reply};
+use crate::{Error, Result, err, error::strange_reply};
 use bytes::Bytes;
 use clockwise_wire::{glob::Pattern, resp::Reply};
 use serde::Serialize;
@@ -100,9 +100,7 @@ impl ChangeFeed {
             let failure = listen(&mut server, &shared, pattern.map(Pattern::new).as_ref()).err();
             lock(&shared).failure = failure;
         };
-        thread::Builder::new()
-            .spawn(run)
-            .map_err(|error| Error { kind: ErrorKind::Local, message: error.to_string() })?;
+        thread::Builder::new().spawn(run).map_err(|error| err!(Local, "{error}"))?;
         Ok(Some(ChangeFeed { heard, channels }))
     }
 

@@ -17,9 +17,7 @@ mod values;
 pub use feed::FollowWay;
 pub use server::SourceLimits;
 
-use crate::{
-    Entry, Error, ErrorKind, Key, Progress, Result, cluster::PATIENCE, entry::Database, skipped::SkippedKey,
-};
+use crate::{Entry, Key, Progress, Result, entry::Database, err, skipped::SkippedKey};
 use bytes::Bytes;
 use clockwise_admin::Credentials;
 use headroom::{Headroom, evicted_for_reads};
@@ -66,13 +64,23 @@ impl SourceKey {
     }
 }
 
-/// Which keys are copied.
-#[derive(Clone, Default, Debug)]
-pub struct SourceSelection {
+/// Which keys are copied, and how.
+#[derive(Clone, Debug)]
+pub struct SourceOptions {
     /// `None`: all databases.
     pub database: Option<u32>,
+    /// The database that gets the keys of the selected one.
+    pub moved_to: Option<Database>,
     /// Only keys that match this glob.
     pub pattern: Option<Bytes>,
+    /// The longest string that is copied.
+    pub string_bytes: usize,
+    /// How much load the source may get.
+    pub limits: SourceLimits,
+    /// Keyspace notifications count as switched on where `CONFIG GET` does not tell.
+    pub assumes_notifications: bool,
+    /// How long a broken connection is retried.
+    pub patience: Duration,
 }
 
 /// A Redis whose masters have all accepted the login.
@@ -87,29 +95,20 @@ pub struct RedisSource {
     histories: Vec<MasterHistory>,
     /// Each master with a limit on its memory, and its first `INFO`.
     limited: Vec<(String, String)>,
-    pub(crate) limits: SourceLimits,
-    assumes_notifications: bool,
-    pub(crate) selection: SourceSelection,
-    /// The database that gets the keys of the selected one.
-    pub(crate) moved_to: Option<Database>,
-    string_bytes: usize,
-    patience: Duration,
+    /// Any option but the database may change after the connection.
+    pub options: SourceOptions,
     side_effects: BTreeSet<&'static str>,
 }
 
 impl RedisSource {
     /// Connects to the server at `address`, and in a cluster to all masters.
-    pub fn connect(
-        address: &str,
-        credentials: Credentials,
-        selection: SourceSelection,
-    ) -> Result<RedisSource> {
+    pub fn connect(address: &str, credentials: Credentials, options: SourceOptions) -> Result<RedisSource> {
         let topology = RedisServer::open(address, &credentials)?.topology()?;
         let (mut masters, mut histories, mut limited) = (Vec::new(), Vec::new(), Vec::new());
         let mut side_effects = BTreeSet::new();
         for master in topology.masters() {
             let mut server = RedisServer::open(master, &credentials)?;
-            masters.push((master.clone(), server.databases(selection.database)?));
+            masters.push((master.clone(), server.databases(options.database)?));
             side_effects.extend(server.side_effects());
             histories.push(MasterHistory::of(&server.info));
             if let Headroom::Bytes(_) = Headroom::of(&server.info) {
@@ -123,40 +122,10 @@ impl RedisSource {
             masters,
             histories,
             limited,
-            limits: SourceLimits::default(),
-            assumes_notifications: false,
-            selection,
-            moved_to: None,
-            string_bytes: clockwise_core::limits::STRING_BYTES,
-            patience: PATIENCE,
+            options,
             side_effects,
         };
         source.check_slots().map(|()| source)
-    }
-
-    /// Sets how long a broken connection is retried.
-    pub fn with_patience(self, patience: Duration) -> RedisSource {
-        RedisSource { patience, ..self }
-    }
-
-    /// Sets how much load the source may get.
-    pub fn with_limits(self, limits: SourceLimits) -> RedisSource {
-        RedisSource { limits, ..self }
-    }
-
-    /// Whether keyspace notifications count as switched on where `CONFIG GET` does not tell.
-    pub fn assuming_notifications(self, assumes_notifications: bool) -> RedisSource {
-        RedisSource { assumes_notifications, ..self }
-    }
-
-    /// Sets the longest string that is copied.
-    pub fn with_string_bytes(self, string_bytes: usize) -> RedisSource {
-        RedisSource { string_bytes, ..self }
-    }
-
-    /// Puts the keys of the selected database into another one.
-    pub fn moved_to(self, database: Option<Database>) -> RedisSource {
-        RedisSource { moved_to: database, ..self }
     }
 
     /// The number of keys in the selected databases, as far as the source tells it.
@@ -170,7 +139,7 @@ impl RedisSource {
 
     /// The key that a key of the source becomes.
     pub(crate) fn target_of(&self, key: Key) -> Key {
-        self.moved_to.map(|database| Key::new(database, key.name().clone())).unwrap_or(key)
+        self.options.moved_to.map(|database| Key::new(database, key.name().clone())).unwrap_or(key)
     }
 
     /// Passes all keys that Clockwise can store to `write`, and the others to `skip`. True: the scan may have missed keys, as a warning says.
@@ -180,7 +149,7 @@ impl RedisSource {
         progress: &Progress,
         mut skip: impl FnMut(SkippedKey) -> io::Result<()>,
     ) -> Result<bool> {
-        let local = |error: io::Error| Error { kind: ErrorKind::Local, message: error.to_string() };
+        let local = |error: io::Error| err!(Local, "{error}");
         thread::scope(|scope| {
             let (sender, batches) = mpsc::sync_channel(QUEUED_BATCHES);
             let read = move || {

@@ -2,8 +2,8 @@
 
 use super::headroom::Headroom;
 use crate::{
-    Error, ErrorKind, Pace, Result,
-    foreign::{code_of, field, log_in},
+    Error, ErrorKind, Pace, Result, err,
+    foreign::{code_of, field, log_in, text_of},
     slot_map::SlotMap,
 };
 use clockwise_admin::{Credentials, client::Client};
@@ -201,8 +201,7 @@ impl RedisServer {
 
     /// The text that an optional command answers, or an empty one.
     pub(super) fn optional_text(&mut self, command: &[&[u8]]) -> Result<String> {
-        let reply = self.call_optional(command)?;
-        Ok(String::from_utf8_lossy(reply.as_ref().and_then(Reply::as_bytes).unwrap_or_default()).into_owned())
+        Ok(self.call_optional(command)?.as_ref().map(text_of).unwrap_or_default())
     }
 
     pub(super) fn select(&mut self, database: u32) -> Result<()> {
@@ -259,8 +258,7 @@ impl RedisServer {
 
     /// Whether this master is handing a slot to another one. Then keys move although the slot map stays the same.
     pub(super) fn is_migrating(&mut self) -> Result<bool> {
-        let nodes = self.call(&[b"CLUSTER", b"NODES"])?;
-        Ok(String::from_utf8_lossy(nodes.as_bytes().unwrap_or_default()).contains("->-"))
+        Ok(text_of(&self.call(&[b"CLUSTER", b"NODES"])?).contains("->-"))
     }
 
     /// The databases that may have keys, each with their number as far as the source tells it.
@@ -379,14 +377,14 @@ fn sent_bytes(reply: &Reply) -> u64 {
 }
 
 pub(super) fn unfit(address: &str, why: &str) -> Error {
-    Error { kind: ErrorKind::Invalid, message: format!("the source {address} {why}") }
+    err!(Invalid, "the source {address} {why}")
 }
 
 pub(super) fn resharding(address: &str) -> Error {
-    let message = format!(
+    err!(
+        Conflict,
         "slots of the source {address} are moving or have moved: repeat the copy when no slot is moving"
-    );
-    Error { kind: ErrorKind::Conflict, message }
+    )
 }
 
 /// Replaces the client's advice, which is about Clockwise and its flags.

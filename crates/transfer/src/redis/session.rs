@@ -6,8 +6,9 @@ use super::{
     values::PendingKeys,
 };
 use crate::{
-    Entry, Error, ErrorKind, Key, Progress, ReplyError, Result,
+    Entry, Error, Key, Progress, ReplyError, Result,
     entry::Database,
+    err,
     error::strange_reply,
     paging::NextPage,
     retry::{Backoff, Setback},
@@ -85,7 +86,7 @@ impl SourceSession {
         };
         let fitting = self.at(master, RedisServer::headroom)?.reply_bytes() / KEY_BYTES as u64;
         let count = fitting.clamp(FEW_KEYS, PAGE_KEYS as u64).to_string();
-        let pattern = self.source.selection.pattern.clone();
+        let pattern = self.source.options.pattern.clone();
         let mut command = vec![&b"SCAN"[..], &cursor, b"COUNT", count.as_bytes()];
         command.extend(pattern.iter().flat_map(|pattern| [&b"MATCH"[..], pattern]));
         let reply = self.at(master, |server| server.select(database).and_then(|()| server.call(&command)))?;
@@ -125,7 +126,7 @@ impl SourceSession {
         }
         let Some(mut keys) = self.asked.pop_front() else { return Ok(None) };
         let (confirms_pages, progress) = (self.confirms_pages, self.progress.clone());
-        let string_bytes = self.source.string_bytes;
+        let string_bytes = self.source.options.string_bytes;
         let (batch, sent_bytes) = self.at(keys.master, |server| {
             let began_bytes = server.received_bytes;
             server.select(keys.database)?;
@@ -138,10 +139,8 @@ impl SourceSession {
         }
         self.at(keys.master, RedisServer::keep_limits)?;
         // A `DUMP` is compressed, and the pace holds for the cluster too.
-        self.source
-            .limits
-            .pace
-            .take(batch.entries.iter().map(Entry::bytes).sum::<usize>().saturating_sub(sent_bytes));
+        let bytes: usize = batch.entries.iter().map(Entry::bytes).sum();
+        self.source.options.limits.pace.take(bytes.saturating_sub(sent_bytes));
         if !keys.is_empty() {
             self.asked.push_front(keys);
         }
@@ -217,7 +216,7 @@ impl SourceSession {
         master: usize,
         mut read: impl FnMut(&mut RedisServer) -> Result<T>,
     ) -> Result<T> {
-        let (mut backoff, mut is_retry) = (Backoff::new(self.source.patience, &self.progress), false);
+        let (mut backoff, mut is_retry) = (Backoff::new(self.source.options.patience, &self.progress), false);
         loop {
             let server = self.servers[master].take().map_or_else(|| self.open(master, is_retry), Ok);
             match server.and_then(|mut server| Ok((read(&mut server)?, server))).map_err(Setback::from) {
@@ -243,7 +242,7 @@ impl SourceSession {
     fn open(&mut self, master: usize, is_retry: bool) -> Result<RedisServer> {
         let address = &self.source.masters[master].0;
         let mut server = RedisServer::open(address, &self.source.credentials)?;
-        server.limits = self.source.limits.clone();
+        server.limits = self.source.options.limits.clone();
         let run_id = server.field("run_id");
         // Behind a load balancer, the first connection of a scan may reach any replica.
         if !is_retry && !self.is_watched {
@@ -263,6 +262,5 @@ impl SourceSession {
 }
 
 fn replaced(address: &str) -> Error {
-    let message = format!("the source {address} has restarted or failed over: repeat the command");
-    Error { kind: ErrorKind::Conflict, message }
+    err!(Conflict, "the source {address} has restarted or failed over: repeat the command")
 }

@@ -14,8 +14,8 @@ use super::{
 use crate::{
     Entry, Error, Key, Progress, ReplyError, Result, Value,
     entry::{Database, now_ms},
-    error::{strange_reply, within},
-    foreign::code_of,
+    error::strange_reply,
+    foreign::{code_of, text_of},
     parts::{PartJoiner, distinct},
     skipped::{SkipReason, SkippedKey},
 };
@@ -196,9 +196,7 @@ impl BatchRead<'_> {
         let mut collections = Vec::new();
         for key in keys {
             let name = match self.answer()? {
-                KeyAnswer::Reply(reply) => {
-                    String::from_utf8_lossy(reply.as_bytes().unwrap_or_default()).into_owned()
-                }
+                KeyAnswer::Reply(reply) => text_of(&reply),
                 KeyAnswer::Refused(error) => {
                     self.refused.push((key, error));
                     continue;
@@ -287,7 +285,7 @@ impl BatchRead<'_> {
         )?;
         let mut undumped = Vec::new();
         for measured in keys {
-            let named = |error| within(format_args!("key {} could not be read", measured.key), error);
+            let named = |error: Error| error.context(format_args!("key {} could not be read", measured.key));
             let began_bytes = self.server.received_bytes;
             match (self.value(&measured).map_err(named)?, self.answer()?) {
                 (Err(KeyAnswer::WrongType), _) => self.retyped.push(measured.key),
@@ -370,7 +368,7 @@ impl BatchRead<'_> {
                 }
             }
             Err(Unread::Failed(error)) => {
-                return Err(within(format_args!("key {} could not be read", measured.key), error));
+                return Err(error.context(format_args!("key {} could not be read", measured.key)));
             }
         }
         Ok(())

@@ -1,7 +1,7 @@
 //! Blocks of bytes in a temporary file. The file has no name, so it goes with the process. It is encrypted with a key that only the
 //! process has, so an encrypted backup leaves no value on a disk.
 
-use crate::{Error, ErrorKind, Result};
+use crate::{Result, err};
 use bytes::Bytes;
 use clockwise_admin::{hex::hex, random::os_random};
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
@@ -67,7 +67,7 @@ impl Spool {
         };
         let start = self.ends[..number].last().copied().unwrap_or(0);
         let mut block = vec![0; (end - start) as usize];
-        let failed = |why: &str| Error { kind: ErrorKind::Local, message: format!("a temporary file {why}") };
+        let failed = |why: &str| err!(Local, "a temporary file {why}");
         file.read_exact_at(&mut block, start).map_err(|error| failed(&format!("cannot be read: {error}")))?;
         let length = key
             .open_in_place(nonce(start), Aad::empty(), &mut block)

@@ -1,7 +1,7 @@
 //! An external merge sort of the items of a collection.
 
 use super::collection::{BLOCK_BYTES, ItemSpooler, SpooledCollection};
-use crate::{Error, ErrorKind, Result};
+use crate::{Error, Result, err};
 use bytes::Bytes;
 use clockwise_commands::collection::{Collection, Item, ItemOrder, ValueType};
 use std::{cmp::Reverse, collections::BinaryHeap, ops::Range};
@@ -16,7 +16,7 @@ type SortedItem = (i128, Bytes, Bytes);
 
 /// The error about a collection that has a field or member twice.
 pub(crate) fn duplicate() -> Error {
-    Error { kind: ErrorKind::Invalid, message: "a field or member is there twice".to_owned() }
+    err!(Invalid, "a field or member is there twice")
 }
 
 /// The same items in an order. Fails if two of them have the same place in it.
@@ -140,8 +140,7 @@ impl RunWriter {
     fn write_block(&mut self) -> Result<()> {
         let packed =
             Collection::pack(self.kind, self.block.iter().map(|(_, key, value)| Item { key, value }));
-        self.spooler
-            .push(&packed.map_err(|why| Error { kind: ErrorKind::Invalid, message: why.text().to_owned() })?);
+        self.spooler.push(&packed.map_err(|why| err!(Invalid, "{}", why.text()))?);
         self.block.clear();
         self.block_bytes = 0;
         Ok(())

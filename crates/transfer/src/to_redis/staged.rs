@@ -4,7 +4,7 @@ use super::{
     commands::{CommandBuffer, build, command_names},
     target::RedisTarget,
 };
-use crate::{Error, ErrorKind, Key, Result, Sibling};
+use crate::{Key, Result, Sibling, error::refused};
 use clockwise_core::records::slot::Slot;
 use clockwise_wire::resp::Reply;
 use std::hash::{BuildHasher, RandomState};
@@ -58,8 +58,7 @@ impl<'a> StagedWrite<'a> {
         commands.push(&[command_names(value.kind()).1, name]);
         target.require_room(route, &commands.bytes)?;
         if target.run(route, &mut commands)? != Reply::Integer(length as i64) {
-            let message = "ERR it was evicted or deleted while it was written".to_owned();
-            return Err(Error { kind: ErrorKind::Refused(message.clone()), message });
+            return Err(refused("ERR it was evicted or deleted while it was written"));
         }
         commands.push(&[b"MULTI"]);
         commands.push(&[b"PERSIST", name]);

@@ -2,8 +2,9 @@
 
 use super::commands::{CommandBuffer, RedisVersion};
 use crate::{
-    Error, ErrorKind, Key, Result,
-    foreign::{code_of, field, free_bytes, log_in, may_evict},
+    Error, ErrorKind, Key, Result, err,
+    error::refused,
+    foreign::{code_of, field, free_bytes, log_in, may_evict, text_of},
     slot_map::SlotMap,
 };
 use clockwise_admin::{Credentials, client::Client};
@@ -52,7 +53,7 @@ impl RedisTarget {
         let mut client = self.open(&self.address)?;
         let first = client.text(&["INFO"])?;
         let has = |name, value| field(&first, name) == Some(value);
-        let unfit = |why| Err(Error { kind: ErrorKind::Invalid, message: format!("{} {why}", self.address) });
+        let unfit = |why| Err(err!(Invalid, "{} {why}", self.address));
         if field(&first, "cluster_id").is_some() && field(&first, "epoch").is_some() {
             return unfit(
                 "is a Clockwise server: use `clockwise export | clockwise import -`, which keeps siblings",
@@ -135,8 +136,7 @@ impl RedisTarget {
         if !self.checks_room {
             return Ok(());
         }
-        let reply = self.call(route, &[b"INFO", b"memory"])?;
-        let info = String::from_utf8_lossy(reply.as_bytes().unwrap_or_default());
+        let info = text_of(&self.call(route, &[b"INFO", b"memory"])?);
         let arguments = memchr::memmem::find_iter(commands, b"\r\n$").count();
         // The allocator rounds up by a quarter at most.
         let needed_bytes = commands.len() * 5 / 2 + arguments * ARGUMENT_BYTES + SPARE_BYTES;
@@ -144,10 +144,10 @@ impl RedisTarget {
             return Ok(());
         }
         let master = &self.masters()[route.0];
-        let message = format!(
+        Err(err!(
+            DataLoss,
             "{master} is nearly full, and would evict keys: raise its maxmemory, or give --allow-eviction"
-        );
-        Err(Error { kind: ErrorKind::DataLoss, message })
+        ))
     }
 
     pub(super) fn call(&mut self, route: TargetRoute, command: &[&[u8]]) -> Result<Reply> {
@@ -198,7 +198,7 @@ impl RedisTarget {
     }
 
     fn unavailable(&self, why: &str) -> Error {
-        Error { kind: ErrorKind::Unavailable, message: format!("{} {why}", self.address) }
+        err!(Unavailable, "{} {why}", self.address)
     }
 
     /// Replaces the client's advice, which is about Clockwise and its flags.
@@ -224,8 +224,7 @@ impl RedisTarget {
 fn without_inner_error(reply: Reply) -> Result<Reply> {
     for inner in reply.as_elements().unwrap_or_default() {
         if let Reply::Error(text) = inner {
-            let message = String::from_utf8_lossy(text).into_owned();
-            return Err(Error { kind: ErrorKind::Refused(message.clone()), message });
+            return Err(refused(&String::from_utf8_lossy(text)));
         }
     }
     Ok(reply)

@@ -6,9 +6,9 @@ use super::{
     target::{RedisTarget, TargetRoute},
 };
 use crate::{
-    Cluster, Entry, Error, ErrorKind, Key, Progress, Result, Sibling,
+    Cluster, Entry, Error, Key, Progress, Result, Sibling,
     entry::Database,
-    error::within,
+    err,
     foreign::code_of,
     retry::{Backoff, Setback},
     skipped::{SkipReason, SkippedKey},
@@ -95,7 +95,7 @@ impl<'a> RedisWriter<'a> {
             return self.write_large(&outgoing, newest);
         }
         let commands = CommandBuffer::replacing(key.name(), &newest.value, newest.expires_ms, self.version)
-            .map_err(|error| within(format_args!("key {key}"), error))?;
+            .map_err(|error| error.context(format_args!("key {key}")))?;
         self.batch_bytes += commands.bytes.len();
         self.batch.push((outgoing, commands));
         let most_bytes = if self.target.checks_room { CHECKED_BATCH_BYTES } else { BATCH_BYTES };
@@ -171,14 +171,13 @@ impl<'a> RedisWriter<'a> {
                 Some(reply) if self.is_about_the_key(&error, &outgoing.key) => {
                     Some(SkipReason::Refused(reply.to_owned()))
                 }
-                _ => return Err(within(format_args!("key {}", outgoing.key), self.target.explain(error))),
+                _ => return Err(self.target.explain(error).context(format_args!("key {}", outgoing.key))),
             },
         };
         self.backoff.succeeded();
         if let Some(reason) = reason {
             let (database, name) = (outgoing.source_database.into(), outgoing.key.name().clone());
-            (self.skip)(SkippedKey { database, name, reason })
-                .map_err(|error| Error { kind: ErrorKind::Local, message: error.to_string() })?;
+            (self.skip)(SkippedKey { database, name, reason }).map_err(|error| err!(Local, "{error}"))?;
         }
         Ok(None)
     }
@@ -217,7 +216,7 @@ mod tests {
         for (reason, passes) in [("READONLY no writes", true), ("NOPERM User READONLY has no rights", false)]
         {
             let message = format!("EXECABORT Transaction discarded because of: {reason}");
-            assert_eq!(may_pass(&Error { kind: ErrorKind::Refused(message.clone()), message }), passes);
+            assert_eq!(may_pass(&crate::error::refused(&message)), passes);
         }
     }
 }

@@ -1,10 +1,10 @@
 //! `clockwise export`: writes the keys of a cluster as JSON lines, or to a Redis.
 
 mod redis;
-mod target;
 
 use super::{
     progress_line::ProgressLine,
+    redis_login::TargetLogin,
     transfer_flags::{INCOMPLETE, TransferFlags},
 };
 use crate::{
@@ -19,7 +19,7 @@ use clockwise_core::records::key::Database;
 use clockwise_transfer::{
     Cluster, Progress, Reader,
     lines::{LineOutput, write_entry},
-    reader::{ALL, ReadOptions},
+    reader::ReadOptions,
 };
 use serde_json::{Value, json};
 use std::{
@@ -35,6 +35,8 @@ use std::{
     process::ExitCode,
     time::Instant,
 };
+
+const REDIS_HEADING: &str = "Writing to a Redis";
 
 /// The flags of `export`.
 #[derive(Args)]
@@ -56,8 +58,14 @@ pub struct Export {
     transfer: TransferFlags,
     #[command(flatten)]
     keyspace: KeyspaceFlags,
-    #[command(flatten)]
-    target: target::TargetFlags,
+    /// Redis or Valkey to write to, as redis[s]://HOST:PORT. A path such as /3 selects one database
+    #[arg(long, value_name = "URL", help_heading = REDIS_HEADING)]
+    to: Option<String>,
+    /// Go on although that makes the target evict keys
+    #[arg(long, requires = "to", help_heading = REDIS_HEADING)]
+    allow_eviction: bool,
+    #[command(flatten, next_help_heading = REDIS_HEADING)]
+    target: TargetLogin,
 }
 
 /// Keys, and the bytes of their names and values.
@@ -66,7 +74,7 @@ type Exported = (u64, u64);
 impl Export {
     /// Reads the cluster, and prints a summary.
     pub fn run(self) -> CommandResult {
-        if let Some(url) = &self.target.to {
+        if let Some(url) = &self.to {
             return redis::export(&self, url);
         }
         let began = Instant::now();
@@ -153,7 +161,7 @@ fn named(error: Box<dyn Error>, output: &str) -> Box<dyn Error> {
 
 fn write_all(reader: &Reader, output: &File) -> CommandResult<Exported> {
     let (mut output, mut keys, mut bytes) = (LineOutput::new(output), 0, 0);
-    for read in reader.entries(ALL) {
+    for read in reader.entries() {
         let (entry, _) = read?;
         write_entry(&mut output, &entry)?;
         keys += 1;

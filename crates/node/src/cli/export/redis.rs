@@ -6,16 +6,13 @@ use crate::{
     out::{self, CommandResult},
 };
 use clockwise_core::records::key::Database;
-use clockwise_transfer::{
-    reader::ALL,
-    to_redis::{RedisTarget, RedisWriter, SentToRedis},
-};
+use clockwise_transfer::to_redis::{RedisTarget, RedisWriter, SentToRedis};
 use std::{process::ExitCode, time::Instant};
 
 pub(super) fn export(flags: &Export, url: &str) -> CommandResult {
     let (began, url) = (Instant::now(), parse_redis_url("--to", url)?);
     let target =
-        RedisTarget::connect(&url.servers[0], flags.target.credentials(&url)?, flags.target.allow_eviction)?;
+        RedisTarget::connect(&url.servers[0], flags.target.credentials(&url)?, flags.allow_eviction)?;
     let cluster = flags.transfer.cluster(&flags.keyspace.server())?;
     let (line, mut report) = (flags.transfer.show_progress(), SkipReport { json: flags.json, count: 0 });
     let (progress, database) = (line.progress(), url.database.and_then(Database::new));
@@ -35,7 +32,7 @@ pub(super) fn export(flags: &Export, url: &str) -> CommandResult {
     line.print_warnings();
     let mut skip = |key| line.suspend(|| report.add(&key));
     let mut writer = RedisWriter::new(target, database, &cluster, line.progress(), &mut skip);
-    let sent = reader.entries(ALL).try_for_each(|read| writer.write(read?.0)).and_then(|()| writer.finish());
+    let sent = reader.entries().try_for_each(|read| writer.write(read?.0)).and_then(|()| writer.finish());
     drop(line);
     let SentToRedis { keys, bytes, may_lack_keys } = report.unless_failed(sent)?;
     match (super::summary((keys, bytes), &progress, began), report.count) {

@@ -1,8 +1,8 @@
 //! `import --from --check`: prints what would not work after a move. It contacts no cluster.
 
-use super::{Import, skipped::SkipReport, source::parse_url};
+use super::{Import, skipped::SkipReport};
 use crate::{
-    cli::transfer_flags::INCOMPLETE,
+    cli::{redis_login::parse_redis_url, transfer_flags::INCOMPLETE},
     out::{self, CommandResult},
 };
 use clockwise_admin::amounts::size;
@@ -13,7 +13,7 @@ use std::process::ExitCode;
 const HARM: &str = "source_memory";
 
 pub(super) fn check(flags: &Import, url: &str) -> CommandResult {
-    let source = flags.connect_source(&parse_url(url)?)?.with_string_bytes(flags.checked_string_bytes());
+    let source = flags.connect_source(&parse_redis_url("--from", url)?)?;
     let (line, mut report) = (flags.transfer.show_progress(), SkipReport { json: flags.json, count: 0 });
     let progress = line.progress();
     source.warn_of_side_effects(&progress);

@@ -5,10 +5,9 @@ mod file;
 mod follow;
 mod redis;
 pub(super) mod skipped;
-mod source;
 mod verify;
 
-use super::transfer_flags::TransferFlags;
+use super::{redis_login::SourceLogin, transfer_flags::TransferFlags};
 use crate::{
     flags::KeyspaceFlags,
     out::{self, CommandResult},
@@ -22,11 +21,13 @@ use clockwise_admin::{
 use clockwise_core::records::key::Database;
 use clockwise_transfer::{
     Cluster, Pace, Progress, Writer,
-    redis::{RedisSource, SourceLimits, SourceSelection},
+    redis::{RedisSource, SourceLimits, SourceOptions},
     writer::{WriteOptions, Written},
 };
 use serde_json::{Value, json};
 use std::{ffi::OsString, os::unix::ffi::OsStringExt, path::PathBuf, time::Instant};
+
+const REDIS_HEADING: &str = "Copying a Redis";
 
 /// The flags of `import`.
 #[derive(Args)]
@@ -73,8 +74,11 @@ pub struct Import {
     transfer: TransferFlags,
     #[command(flatten)]
     keyspace: KeyspaceFlags,
-    #[command(flatten)]
-    source: source::SourceFlags,
+    /// Redis or Valkey to copy, as redis[s]://HOST:PORT. A path such as /3 selects one database
+    #[arg(long, value_name = "URL", help_heading = REDIS_HEADING)]
+    from: Option<String>,
+    #[command(flatten, next_help_heading = REDIS_HEADING)]
+    source: SourceLogin,
 }
 
 impl Import {
@@ -85,7 +89,7 @@ impl Import {
 
     /// Imports, and prints the result.
     pub fn run(self) -> CommandResult {
-        match &self.source.from {
+        match &self.from {
             Some(url) if self.check => check::check(&self, url),
             Some(url) => redis::import(&self, url),
             None => file::import(&self),
@@ -93,16 +97,21 @@ impl Import {
     }
 
     fn connect_source(&self, url: &ServerList) -> CommandResult<RedisSource> {
-        let selection = SourceSelection { database: url.database.map(u32::from), pattern: self.pattern() };
-        Ok(RedisSource::connect(&url.servers[0], self.source.credentials(url)?, selection)?
-            .with_patience(self.transfer.patience())
-            .with_limits(SourceLimits { pace: self.transfer.pace(), allows_eviction: self.allow_eviction })
-            .assuming_notifications(self.assume_notifications))
+        let options = SourceOptions {
+            database: url.database.map(u32::from),
+            moved_to: self.db.and_then(Database::new),
+            pattern: self.pattern(),
+            string_bytes: self.checked_string_bytes(),
+            limits: SourceLimits { pace: self.transfer.pace(), allows_eviction: self.allow_eviction },
+            assumes_notifications: self.assume_notifications,
+            patience: self.transfer.patience(),
+        };
+        Ok(RedisSource::connect(&url.servers[0], self.source.credentials(url)?, options)?)
     }
 
     fn writer(&self, cluster: &Cluster, progress: &Progress) -> CommandResult<Writer> {
         // A Redis is paced where it is read.
-        let pace = if self.source.from.is_some() { Pace::default() } else { self.transfer.pace() };
+        let pace = if self.from.is_some() { Pace::default() } else { self.transfer.pace() };
         Ok(Writer::new(cluster, WriteOptions { pace, progress: progress.clone() })
             .only_missing(self.only_missing)
             .watch_evictions(self.allow_eviction)?)

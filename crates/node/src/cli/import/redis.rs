@@ -1,11 +1,13 @@
 //! `import --from`: copies a running Redis, and names each key that is skipped as soon as it is found.
 
-use super::{Import, follow, skipped::SkipReport, source::parse_url, summary, verify};
+use super::{Import, follow, skipped::SkipReport, summary, verify};
 use crate::{
-    cli::transfer_flags::{INCOMPLETE, exit_code},
+    cli::{
+        redis_login::parse_redis_url,
+        transfer_flags::{INCOMPLETE, exit_code},
+    },
     out::{self, CommandResult},
 };
-use clockwise_core::records::key::Database;
 use clockwise_transfer::{
     Cluster,
     flush_watch::FlushWatch,
@@ -15,7 +17,7 @@ use clockwise_transfer::{
 use std::{process::ExitCode, time::Instant};
 
 pub(super) fn import(flags: &Import, url: &str) -> CommandResult {
-    let (began, url) = (Instant::now(), parse_url(url)?);
+    let (began, url) = (Instant::now(), parse_redis_url("--from", url)?);
     if flags
         .keyspace
         .server()
@@ -29,9 +31,9 @@ pub(super) fn import(flags: &Import, url: &str) -> CommandResult {
             "--db takes the keys of one database: name it in --from, such as redis://HOST:PORT/3".into()
         );
     }
-    let source = flags.connect_source(&url)?.moved_to(flags.db.and_then(Database::new));
+    let mut source = flags.connect_source(&url)?;
     let cluster = flags.transfer.cluster(&flags.keyspace.server())?;
-    let source = source.with_string_bytes(cluster.string_bytes());
+    source.options.string_bytes = cluster.string_bytes();
     if flags.verify {
         return verify::run(flags, &source, &cluster);
     }
@@ -86,7 +88,7 @@ fn print(
     result: Mirrored,
     (mut json, mut text): (serde_json::Value, String),
 ) -> CommandResult {
-    let Mirrored { written, deleted, extra, skipped, complete_at_ms, values, is_doubtful } = result;
+    let Mirrored { written, deleted, extra, skipped, complete_at_ms, changed, is_doubtful } = result;
     if flags.follow || flags.delete_extra {
         (json["deleted"], json["extra"]) = (deleted.into(), extra.into());
         text += &format!(" Deleted {}.", out::counted(deleted, "key"));
@@ -99,13 +101,13 @@ fn print(
         text += " Keys that were copied or deleted later do not count as skipped.";
     }
     if let Some(at_ms) = complete_at_ms {
-        (json["complete_at_ms"], json["changed"]) = (at_ms.into(), values.changed.into());
+        (json["complete_at_ms"], json["changed"]) = (at_ms.into(), changed.into());
         text += &format!(" {}.", follow::moment(at_ms));
     }
-    if values.changed > 0 {
-        text += &format!(" Clients of the cluster have changed {}.", out::counted(values.changed, "key"));
+    if changed > 0 {
+        text += &format!(" Clients of the cluster have changed {}.", out::counted(changed, "key"));
     }
     if flags.json { report.close_json(json) } else { out::line(text) }?;
-    let is_whole = skipped + values.changed == 0 && !is_doubtful;
+    let is_whole = skipped + changed == 0 && !is_doubtful;
     Ok(if is_whole { exit_code(&written, flags.allow_eviction) } else { ExitCode::from(INCOMPLETE) })
 }

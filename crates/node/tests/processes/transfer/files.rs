@@ -3,10 +3,7 @@
 use super::*;
 use clockwise_admin::Credentials;
 use clockwise_transfer::{
-    Cluster, Entry, Key, Reader, Result, Writer,
-    entry::Database,
-    reader::{ALL, ReadOptions},
-    writer::WriteOptions,
+    Cluster, Entry, Key, Reader, Result, Writer, entry::Database, reader::ReadOptions, writer::WriteOptions,
 };
 use std::{fs, os::unix::fs::PermissionsExt, time::Instant};
 
@@ -97,8 +94,8 @@ fn a_user_exports_only_its_keys(cluster: &TestCluster) {
 fn digests_change_with_their_keys(source: &TestCluster) {
     let cluster = Cluster::connect(&source.plain(3).to_string(), &Credentials::default()).unwrap();
     let reader = Reader::new(&cluster, ReadOptions::default());
-    let digests = |ranks| reader.entries(ranks).map(|read| read.map(|(entry, digest)| (entry.key, digest)));
-    let before: Vec<_> = digests(ALL).collect::<Result<_>>().unwrap();
+    let digests = || reader.entries().map(|read| read.map(|(entry, digest)| (entry.key, digest)));
+    let before: Vec<_> = digests().collect::<Result<_>>().unwrap();
     assert!(before.len() == 207 && before.is_sorted_by(|first, second| first.0 < second.0));
     let mut pipe = connect(source.plain(4));
     for command in
@@ -106,7 +103,7 @@ fn digests_change_with_their_keys(source: &TestCluster) {
     {
         say(&mut pipe, command);
     }
-    let after = digests(0..8_000).chain(digests(8_000..ALL.end)).map(Result::unwrap);
+    let after = digests().map(Result::unwrap);
     let changed: Vec<_> = after.filter(|found| !before.contains(found)).collect();
     let mut names: Vec<_> = changed.iter().map(|(key, _)| key.name().clone()).collect();
     names.sort();
@@ -186,7 +183,7 @@ fn an_address_in_the_map_that_leads_to_another_cluster_is_not_used() {
             .unwrap();
     }
     assert_eq!(writer.finish().unwrap().keys, 100);
-    assert_eq!(Reader::new(&target, ReadOptions::default()).entries(ALL).map(Result::unwrap).count(), 100);
+    assert_eq!(Reader::new(&target, ReadOptions::default()).entries().map(Result::unwrap).count(), 100);
     assert_eq!(succeed(cluster.cluster(2), &["export"]), "");
 }
 

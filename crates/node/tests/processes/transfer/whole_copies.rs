@@ -233,7 +233,7 @@ fn keys_beyond_the_ledger_are_compared_with_the_source() {
     use clockwise_transfer::{
         Cluster, Progress, Writer,
         follow::{Mirror, MirrorOptions},
-        redis::RedisSource,
+        redis::{RedisSource, SourceOptions},
     };
     let (ports, cluster) = (Ports::reserve(), TestCluster::ready(1, &FLAGS));
     let Some(mut redis) = start_redis(&ports, 0, "") else { return };
@@ -241,8 +241,16 @@ fn keys_beyond_the_ledger_are_compared_with_the_source() {
     let options = MirrorOptions { follows: true, deletes_extra: true, accepts_restart: false };
     for (rehearsal, changed) in [("PING", 0), ("SET first 2;SELECT 1;SET a 2;DEL b;SET new 1", 4)] {
         say_all(&mut redis.pipe, "FLUSHALL;SELECT 0;SET first 1");
-        let source =
-            RedisSource::connect(&redis.address.to_string(), Default::default(), Default::default()).unwrap();
+        let all = SourceOptions {
+            database: None,
+            moved_to: None,
+            pattern: None,
+            string_bytes: clockwise_transfer::string_bytes(false),
+            limits: Default::default(),
+            assumes_notifications: false,
+            patience: clockwise_transfer::cluster::PATIENCE,
+        };
+        let source = RedisSource::connect(&redis.address.to_string(), Default::default(), all).unwrap();
         let (writer, progress) = (Writer::new(&target, Default::default()), Progress::default());
         let mut skip = |_| Ok(());
         let mut mirror = Mirror::start(&source, &target, writer, options, &progress, &mut skip)
@@ -259,11 +267,6 @@ fn keys_beyond_the_ledger_are_compared_with_the_source() {
         }
         say_all(&mut connect(cluster.plain(0)), rehearsal);
         let result = mirror.finish().unwrap();
-        assert_eq!(
-            (result.values.changed, result.is_doubtful),
-            (changed, false),
-            "{:?}",
-            progress.warnings()
-        );
+        assert_eq!((result.changed, result.is_doubtful), (changed, false), "{:?}", progress.warnings());
     }
 }

@@ -6,7 +6,7 @@ mod survey;
 pub use findings::{NamespaceNeed, SourceFinding, SourceFindings};
 
 use super::{FollowWay, RedisSource, SourceBatch, changes::WatchedSource, session::SourceSession};
-use crate::{Error, ErrorKind, Progress, Result, skipped::SkippedKey};
+use crate::{Progress, Result, err, skipped::SkippedKey};
 use serde::Serialize;
 use std::{collections::BTreeMap, io};
 use survey::SourceSurvey;
@@ -60,7 +60,7 @@ impl RedisSource {
             printed = batch.skipped.into_iter().try_for_each(&mut skip);
             printed.is_ok()
         })?;
-        printed.map(|()| check).map_err(|error| Error { kind: ErrorKind::Local, message: error.to_string() })
+        printed.map(|()| check).map_err(|error| err!(Local, "{error}"))
     }
 
     /// Only a subscription shows whether a service allows it.

@@ -1,7 +1,10 @@
 //! Asks the masters of a source about everything but their keys. Managed services refuse some of the questions.
 
 use super::super::server::RedisServer;
-use crate::{ReplyError, Result, foreign::field};
+use crate::{
+    ReplyError, Result,
+    foreign::{field, text_of},
+};
 use clockwise_admin::Credentials;
 use clockwise_wire::resp::Reply;
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,17 +25,13 @@ pub(super) struct SourceSurvey {
     pub(super) unasked: BTreeMap<&'static str, String>,
 }
 
-fn text(reply: &Reply) -> String {
-    String::from_utf8_lossy(reply.as_bytes().unwrap_or_default()).into_owned()
-}
-
 fn elements(reply: &Reply) -> &[Reply] {
     reply.as_elements().unwrap_or_default()
 }
 
 /// The value of `name` in a list of names and values.
 fn value_of(pairs: &Reply, name: &str) -> Option<String> {
-    elements(pairs).chunks(2).find(|pair| text(&pair[0]) == name)?.get(1).map(text)
+    elements(pairs).chunks(2).find(|pair| text_of(&pair[0]) == name)?.get(1).map(text_of)
 }
 
 impl SourceSurvey {
@@ -50,11 +49,11 @@ impl SourceSurvey {
     }
 
     fn add(&mut self, server: &mut RedisServer) -> Result<()> {
-        let info = text(&self.ask(server, "eviction", "INFO")?);
+        let info = text_of(&self.ask(server, "eviction", "INFO")?);
         if field(&info, "maxmemory_policy").is_none() {
             self.lacks("eviction", "INFO has no maxmemory_policy");
         }
-        let statistics = text(&self.ask(server, "commands", "INFO commandstats")?);
+        let statistics = text_of(&self.ask(server, "commands", "INFO commandstats")?);
         self.add_calls(&statistics);
         // A version without a feature has nothing to tell about it.
         let major = field(&info, "redis_version")
@@ -66,7 +65,7 @@ impl SourceSurvey {
         }
         if major >= 6 {
             let users = self.ask(server, "users", "ACL LIST")?;
-            self.users.extend(elements(&users).iter().map(text));
+            self.users.extend(elements(&users).iter().map(text_of));
         }
         if major >= 7 && field(&info, "number_of_libraries") != Some("0") {
             let libraries = self.ask(server, "functions", "FUNCTION LIST")?;
