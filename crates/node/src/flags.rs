@@ -60,6 +60,15 @@ pub fn read_secret_file(flag: &str, path: &Path) -> io::Result<String> {
     Ok(secret.to_owned())
 }
 
+/// Reads the cluster secret for a login.
+pub fn read_login_secret(flag: &str, path: &Path) -> CommandResult<Vec<u8>> {
+    let secret = read_secret_file(flag, path)?;
+    if secret.is_empty() {
+        return Err(format!("{flag} {}: it is empty", path.display()).into());
+    }
+    Ok(secret.into_bytes())
+}
+
 /// Reads the name of a namespace.
 pub fn parse_namespace(name: &str) -> Result<String, String> {
     clockwise_wire::namespace::check_name(name).map(|()| name.to_owned())
@@ -123,11 +132,7 @@ impl LoginFlags {
         if let Some(path) = self.login_secret_file.as_ref()
             && user.is_none()
         {
-            let secret = read_secret_file("--login-secret-file", path)?;
-            if secret.is_empty() {
-                return Err(format!("--login-secret-file {}: it is empty", path.display()).into());
-            }
-            secrets.push(secret.into_bytes());
+            secrets.push(read_login_secret("--login-secret-file", path)?);
         }
         Ok(Credentials { user, password, secrets, tls: self.connector()?, ..Credentials::default() })
     }

@@ -95,6 +95,12 @@ pub fn columns(rows: &[Vec<String>]) -> String {
     text
 }
 
+/// Like [`columns`], below a row of headings.
+pub fn table(headings: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> String {
+    let headings = headings.iter().map(|heading| (*heading).to_owned()).collect();
+    columns(&Vec::from_iter(std::iter::once(headings).chain(rows)))
+}
+
 /// A number with its noun, such as `1 key` or `2 keys`.
 pub fn counted(number: u64, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })

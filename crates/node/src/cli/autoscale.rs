@@ -144,8 +144,7 @@ fn new_servers(views: &Views) -> String {
 
 fn page(views: &Views, members: &[MemberView]) -> String {
     let head = ["server", "cpu", "highest", "memory", "disk", "operations/s", "highest"];
-    let mut rows = vec![head.map(str::to_owned).to_vec()];
-    rows.extend(members.iter().map(|MemberView { member, load, .. }| {
+    let rows = members.iter().map(|MemberView { member, load, .. }| {
         let percent = |permille: u32| format!("{} %", permille / 10);
         let cells = load.map(|load| {
             let shares =
@@ -155,8 +154,8 @@ fn page(views: &Views, members: &[MemberView]) -> String {
         });
         let cells = cells.unwrap_or_else(|| vec!["?".to_owned(); head.len() - 1]);
         std::iter::once(member.clone()).chain(cells).collect()
-    }));
-    format!("{}\n{}", summary(views), columns(&rows).trim_end())
+    });
+    format!("{}\n{}", summary(views), out::table(&head, rows).trim_end())
 }
 
 /// The members' decisions and actions as (age, member, text), oldest first. A decision that several members made is shown

@@ -2,7 +2,7 @@
 
 use crate::{
     flags::ReportFlags,
-    out::{self, CommandResult, columns},
+    out::{self, CommandResult},
 };
 use clap::Subcommand;
 use clockwise::settings::standard_name;
@@ -173,8 +173,8 @@ fn page(cluster: &[SettingView], views: &Views) -> String {
         let (value, source) = cluster_value(setting);
         vec![setting.name.clone(), value.to_owned(), source.to_owned(), others.join("; ")]
     };
-    let header = ["setting", "value", "from", "servers that differ"].map(str::to_owned).to_vec();
-    columns(&std::iter::once(header).chain(cluster.iter().map(row)).collect::<Vec<_>>()).trim_end().to_owned()
+    let headings = ["setting", "value", "from", "servers that differ"];
+    out::table(&headings, cluster.iter().map(row)).trim_end().to_owned()
 }
 
 #[cfg(test)]

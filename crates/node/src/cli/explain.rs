@@ -26,11 +26,7 @@ impl Explain {
     /// Sends `CW.EXPLAIN`, and prints the reply.
     pub fn run(self) -> CommandResult {
         let reply = self.server.connect_to_database()?.call(&[b"CW.EXPLAIN", self.key.as_bytes()])?;
-        let mut answer = to_json(&reply);
-        // The answer may be a text that is JSON itself.
-        if let Some(inner) = answer.as_str().and_then(|text| serde_json::from_str(text).ok()) {
-            answer = inner;
-        }
+        let answer = to_json(&reply);
         if self.json {
             out::line(serde_json::to_string_pretty(&answer)?)?;
         } else {

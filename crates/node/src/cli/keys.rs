@@ -11,10 +11,10 @@ use clockwise_admin::{
     view::{FoundKeyView, FoundKeysView, HotKeysView, NamespaceView, PlacedKey, Unanswered},
 };
 use clockwise_core::{limits::SLOTS, records::key::Database};
+use indicatif::{ProgressBar, ProgressStyle};
 use std::{
     cmp::Reverse,
     ffi::OsString,
-    io::{self, IsTerminal, Write},
     process::ExitCode,
     thread,
     time::{Duration, Instant},
@@ -145,7 +145,9 @@ impl Keys {
     /// Follows the cursor, and merges the parts.
     fn scan(&self, client: &mut Client, left_ms: impl Fn() -> u64) -> CommandResult<FoundKeysView> {
         let mut all = FoundKeysView::default();
-        let mut progress = Progress { shown: Instant::now(), has_line: false };
+        // Hidden without a terminal, and erased when it is dropped.
+        let line = ProgressBar::no_length().with_style(ProgressStyle::with_template("{wide_msg}")?);
+        let mut printed_at = Instant::now();
         loop {
             let budget_ms = left_ms().clamp(1, 1_000).to_string();
             let mut more = vec![b"BUDGET", budget_ms.as_bytes()];
@@ -160,7 +162,13 @@ impl Keys {
             if all.cursor.is_none() || left_ms() == 0 {
                 return Ok(all);
             }
-            progress.show(&all);
+            let text = format!("{:.1} % of the slots, {} keys read", all.progress * 100.0, all.examined);
+            if !line.is_hidden() {
+                line.set_message(text);
+            } else if printed_at.elapsed() >= PROGRESS_EVERY {
+                printed_at = Instant::now();
+                out::complain(&text);
+            }
         }
     }
 
@@ -229,33 +237,6 @@ fn left_out(namespaces: &[String]) -> String {
     }
 }
 
-/// The progress of a scan on standard error: one line that is rewritten on a terminal, otherwise a line now and then.
-struct Progress {
-    shown: Instant,
-    has_line: bool,
-}
-
-impl Progress {
-    fn show(&mut self, found: &FoundKeysView) {
-        let text = format!("{:.1} % of the slots, {} keys read", found.progress * 100.0, found.examined);
-        if io::stderr().is_terminal() {
-            // Progress that cannot be shown does not end the scan.
-            self.has_line |= write!(io::stderr(), "\r{text}\x1b[K").is_ok();
-        } else if self.shown.elapsed() >= PROGRESS_EVERY {
-            self.shown = Instant::now();
-            out::complain(&text);
-        }
-    }
-}
-
-impl Drop for Progress {
-    fn drop(&mut self) {
-        if self.has_line {
-            let _ = write!(io::stderr(), "\r\x1b[K");
-        }
-    }
-}
-
 fn hot_text(hot: &HotKeysView) -> String {
     let rows = hot.keys.iter().map(|key| {
         vec![
@@ -281,8 +262,6 @@ fn hot_text(hot: &HotKeysView) -> String {
 }
 
 /// The rows under their headings, and an empty line. Nothing if there are no rows. The last column may be very wide.
-fn table(headings: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
-    let headings = headings.iter().map(|heading| (*heading).to_owned()).collect();
-    let rows: Vec<_> = std::iter::once(headings).chain(rows).collect();
-    if rows.len() == 1 { String::new() } else { out::columns(&rows) + "\n" }
+fn table(headings: &[&str], rows: impl ExactSizeIterator<Item = Vec<String>>) -> String {
+    if rows.len() == 0 { String::new() } else { out::table(headings, rows) + "\n" }
 }

@@ -185,14 +185,7 @@ fn parse() -> Cli {
         name.and_then(|name| std::env::var(name).ok()).is_some_and(|value| value.contains("://"))
     };
     let without = |arg: Arg| if of_a_service(&arg) { arg.env(None) } else { arg };
-    let command = || {
-        let mut command = Cli::command();
-        let names: Vec<String> = command.get_subcommands().map(|sub| sub.get_name().to_owned()).collect();
-        for name in names {
-            command = command.mut_subcommand(name, |sub| sub.mut_args(without));
-        }
-        command
-    };
+    let command = || Cli::command().mut_subcommands(|sub| sub.mut_args(without));
     let matches = command().try_get_matches().or_else(|error| match error.kind() {
         clap::error::ErrorKind::ArgumentConflict => backups::without_variables(command()).try_get_matches(),
         _ => Err(error),

@@ -3,7 +3,7 @@
 use super::user::secret::{NewPassword, PasswordSource};
 use crate::{
     flags::{ReportFlags, parse_namespace},
-    out::{self, CommandResult, columns},
+    out::{self, CommandResult},
 };
 use clap::{ArgGroup, Args, Subcommand};
 use clockwise::{
@@ -227,8 +227,7 @@ fn list(report: &ReportFlags) -> CommandResult<()> {
         "proposer",
         "owners",
     ];
-    let mut notes = String::new();
-    let (mut rows, mut objects) = (vec![heads.map(str::to_owned).to_vec()], Vec::new());
+    let (mut rows, mut objects, mut notes) = (Vec::new(), Vec::new(), String::new());
     for (view, usage) in survey(report)? {
         let (mut object, figures) = (json!(view), json!(usage));
         for field in
@@ -259,8 +258,8 @@ fn list(report: &ReportFlags) -> CommandResult<()> {
         ]);
     }
     report.print(objects.into(), || match rows.len() {
-        1 => "there is no namespace: `clockwise namespace add NAME` makes one".to_owned(),
-        _ => columns(&rows).trim_end().to_owned() + &notes,
+        0 => "there is no namespace: `clockwise namespace add NAME` makes one".to_owned(),
+        _ => out::table(&heads, rows).trim_end().to_owned() + &notes,
     })
 }
 

@@ -2,7 +2,7 @@
 
 use crate::out::{self, CommandResult};
 use clap::Subcommand;
-use clockwise_admin::hex::hex;
+use clockwise_admin::{hex::hex, random::random_bytes};
 use std::{
     fs::{self, OpenOptions},
     io::{self, Write},
@@ -27,10 +27,9 @@ impl SecretCommand {
     /// Prints the secret, or writes it to a new file.
     pub fn run(self) -> CommandResult {
         let SecretCommand::New { file } = self;
-        let mut random = [0; SECRET_BYTES];
-        getrandom::fill(&mut random).map_err(|error| format!("the machine has no random bytes: {error}"))?;
-        let Some(file) = file else { return out::done(hex(&random)) };
-        match create(&file, &hex(&random)) {
+        let secret = hex(&random_bytes::<SECRET_BYTES>()?);
+        let Some(file) = file else { return out::done(secret) };
+        match create(&file, &secret) {
             Ok(()) => out::done(format!("{} has a new secret", file.display())),
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Err(format!(
                 "{} exists, and may be the secret of a cluster or the key of backups: name a new file",

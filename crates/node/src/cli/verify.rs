@@ -115,9 +115,9 @@ fn text(found: &Verification) -> String {
         0 if found.copies == 1 => format!("{keys} read; there is only one copy of each"),
         0 => format!("all {} copies of {keys} are equal", found.copies),
         count => {
-            let mut rows = vec![["PROBLEM", "AT", "SLOT", "DB", "KEY"].map(str::to_owned).into()];
-            rows.extend(found.differences.iter().map(row));
-            format!("{}\n{} in {keys}{caveat}", out::columns(&rows), out::counted(count as u64, "difference"))
+            let table =
+                out::table(&["PROBLEM", "AT", "SLOT", "DB", "KEY"], found.differences.iter().map(row));
+            format!("{table}\n{} in {keys}{caveat}", out::counted(count as u64, "difference"))
         }
     }
 }

@@ -24,29 +24,21 @@ use crate::{
 };
 use clap::Args;
 use clockwise::{
-    settings::{DurabilityName, parse_ms},
+    settings::DurabilityName,
     system::signals::{self, Hangup},
 };
 use cluster::DevCluster;
 pub use orders::DevProvider;
 use place::DevFolder;
 use plan::DevPlan;
-use shape::{DataCentres, ShapeFlags};
+use shape::ShapeFlags;
 use std::{ffi::OsString, path::PathBuf, process::ExitCode, sync::mpsc, time::Instant};
 
 /// Flags of `dev`.
 #[derive(Args)]
 pub struct Dev {
-    /// How many servers [default: 3, or as many as the folder holds]
-    #[arg(long, value_name = "N")]
-    servers: Option<u16>,
-    /// Several data centres with the same number of servers: 3x2 are dc1, dc2 and dc3 with two servers each
-    #[arg(long, alias = "data-centers", value_name = "DxS", conflicts_with = "servers")]
-    data_centres: Option<DataCentres>,
-    /// Delay messages between data centres by this many milliseconds each way, at most 250 [default: none, or that of
-    /// the folder]
-    #[arg(long, value_name = "TIME", value_parser = parse_ms)]
-    delay_ms: Option<u64>,
+    #[command(flatten)]
+    shape: ShapeFlags,
     /// Add servers when the load grows, and remove them when it falls
     #[arg(long, conflicts_with = "data_centres")]
     autoscale: bool,
@@ -59,19 +51,12 @@ pub struct Dev {
     /// Folder of the cluster; made if it is not there. On the same folder the data comes back
     #[arg(long, value_name = "DIR", default_value = "clockwise-data")]
     data: PathBuf,
-    /// Cluster port of the first server; plain ports 1000 below, HTTP 1000 above, peers 2000 above
-    /// [default: 7001, or that of the folder]
-    #[arg(long, value_name = "PORT")]
-    port: Option<u16>,
     /// Make this namespace, and serve it without a login 2000 below each cluster port [default: none, or that of the folder]
     #[arg(long, value_name = "NAME", value_parser = parse_namespace)]
     namespace: Option<String>,
     /// Acknowledge a write after the sync of its log, or at once and sync from time to time
     #[arg(long, value_name = "WHEN", default_value = "sync", ignore_case = true)]
     durability: DurabilityName,
-    /// Copies of every key [default: 3 in each data centre, or as many as the folder's cluster keeps]
-    #[arg(long, value_name = "N")]
-    replicas: Option<u8>,
     /// Shard threads of each server [default: cores / servers]
     #[arg(long, value_name = "N")]
     shards: Option<usize>,
@@ -92,22 +77,12 @@ pub struct Dev {
 }
 
 impl Dev {
-    fn given(&self) -> ShapeFlags {
-        ShapeFlags {
-            servers: self.servers,
-            data_centres: self.data_centres,
-            port: self.port,
-            replicas: self.replicas,
-            delay_ms: self.delay_ms,
-        }
-    }
-
     /// Runs the cluster until SIGTERM, SIGINT, or the end of its last server.
     pub fn run(mut self) -> CommandResult {
         let began = Instant::now();
         let place = DevFolder::open(&self.data)?;
         self.namespace = self.namespace.or(place.namespace()?);
-        let planned = place.shape(&self.given()).and_then(|shape| {
+        let planned = place.shape(&self.shape).and_then(|shape| {
             let plan = DevPlan::new(&place, shape, &self)?;
             plan.check_ports().map(|()| (shape, plan))
         });

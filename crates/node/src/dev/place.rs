@@ -6,7 +6,7 @@ use super::{
     shape::{Shape, ShapeFlags},
     shell::quoted,
 };
-use clockwise_admin::hex::hex;
+use clockwise_admin::{hex::hex, random::random_bytes};
 use std::{
     fs::{self, File, OpenOptions, TryLockError},
     io::{self, Write},
@@ -74,8 +74,7 @@ impl DevFolder {
             None => {}
         }
         if !self.secret_file().exists() {
-            let mut secret = [0; SECRET_BYTES];
-            getrandom::fill(&mut secret).map_err(|error| io::Error::other(error.to_string()))?;
+            let secret: [u8; SECRET_BYTES] = random_bytes().map_err(io::Error::other)?;
             self.replace(&self.secret_file(), &hex(&secret))?;
         }
         let stored = fs::read_to_string(self.shape_file()).ok();

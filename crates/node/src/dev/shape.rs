@@ -3,7 +3,8 @@
 //! A cluster keeps its shape, because its layout contains the addresses and data centres. Only the delay between data
 //! centres may change between starts.
 
-use clockwise::DELAY_MS;
+use clap::Args;
+use clockwise::{DELAY_MS, settings::parse_ms};
 use clockwise_core::limits::REPLICAS;
 use serde::{Deserialize, Serialize};
 use std::{path::Path, str::FromStr};
@@ -59,13 +60,25 @@ impl FromStr for DataCentres {
 }
 
 /// The numbers that the user gave.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Args, Clone, Copy, Debug, Default)]
 pub(super) struct ShapeFlags {
+    /// How many servers [default: 3, or as many as the folder holds]
+    #[arg(long, value_name = "N")]
     pub(super) servers: Option<u16>,
+    /// Several data centres with the same number of servers: 3x2 are dc1, dc2 and dc3 with two servers each
+    #[arg(long, alias = "data-centers", value_name = "DxS", conflicts_with = "servers")]
     pub(super) data_centres: Option<DataCentres>,
-    pub(super) port: Option<u16>,
-    pub(super) replicas: Option<u8>,
+    /// Delay messages between data centres by this many milliseconds each way, at most 250 [default: none, or that of
+    /// the folder]
+    #[arg(long, value_name = "TIME", value_parser = parse_ms)]
     pub(super) delay_ms: Option<u64>,
+    /// Copies of every key [default: 3 in each data centre, or as many as the folder's cluster keeps]
+    #[arg(long, value_name = "N")]
+    pub(super) replicas: Option<u8>,
+    /// Cluster port of the first server; plain ports 1000 below, HTTP 1000 above, peers 2000 above
+    /// [default: 7001, or that of the folder]
+    #[arg(long, value_name = "PORT")]
+    pub(super) port: Option<u16>,
 }
 
 impl ShapeFlags {

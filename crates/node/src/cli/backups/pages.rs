@@ -1,6 +1,6 @@
 //! Backups as text and as JSON.
 
-use crate::out::columns;
+use crate::out::table;
 use clockwise_admin::amounts::size;
 use clockwise_transfer::{
     backup::{BackupState, Listing, Pruned, Summary},
@@ -60,11 +60,8 @@ pub(super) fn listing_json(listing: &Listing, names: Option<Vec<String>>) -> Val
 }
 
 pub(super) fn list(backups: &[Listing], names: impl Fn(&Listing) -> Option<Vec<String>>) -> String {
-    let mut rows = vec![
-        ["id", "state", "stored", "began", "cluster", "keys", "kind", "namespaces"]
-            .map(str::to_owned)
-            .to_vec(),
-    ];
+    let headings = ["id", "state", "stored", "began", "cluster", "keys", "kind", "namespaces"];
+    let mut rows = Vec::new();
     for listing in backups {
         let mut row = vec![listing.id.clone(), state(listing).0.to_owned(), size(listing.stored_bytes)];
         if let Some(summary) = &listing.summary {
@@ -81,7 +78,7 @@ pub(super) fn list(backups: &[Listing], names: impl Fn(&Listing) -> Option<Vec<S
     let problems = backups.iter().filter_map(|listing| Some(state(listing).1? + "\n"));
     let warned =
         backups.iter().flat_map(|listing| &listing.summary).flat_map(warnings).map(|line| line + "\n");
-    std::iter::once(columns(&rows)).chain(problems).chain(warned).collect()
+    std::iter::once(table(&headings, rows)).chain(problems).chain(warned).collect()
 }
 
 pub(super) fn pruned(Pruned { removed, freed_bytes, kept, .. }: &Pruned, is_dry_run: bool) -> String {

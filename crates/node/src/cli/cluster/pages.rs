@@ -47,14 +47,13 @@ pub(super) fn plan_page(plan: &ChangePlan) -> String {
     if plan.moves.is_empty() {
         text.push_str("\nno data moves\n");
     } else {
-        let mut rows = vec![["from", "to", "slots", "keys", "data"].map(str::to_owned).to_vec()];
-        rows.extend(plan.moves.iter().map(|Move { from, to, slots, keys, bytes }| {
+        let rows = plan.moves.iter().map(|Move { from, to, slots, keys, bytes }| {
             vec![from.to_string(), to.to_string(), slots.to_string(), keys.to_string(), size(*bytes)]
-        }));
+        });
         let [slots, keys, bytes] = plan.total();
         let measured =
             plan.copy_rate.map_or(String::new(), |rate| format!(" (the last copy ran at {}/s)", size(rate)));
-        text.push_str(&format!("\n{}", columns(&rows)));
+        text.push_str(&format!("\n{}", out::table(&["from", "to", "slots", "keys", "data"], rows)));
         text.push_str(&format!(
             "\ncopies {slots} slots with about {keys} keys and {}; expected time about {}{measured}\n",
             size(bytes),
@@ -72,8 +71,7 @@ pub(super) fn plan_page(plan: &ChangePlan) -> String {
 
 /// The namespaces that move. Empty if none does.
 fn namespace_table(plan: &ChangePlan) -> String {
-    let mut rows =
-        vec![["namespace", "size", "commands/s", "from", "to", "proposer"].map(str::to_owned).to_vec()];
+    let (headings, mut rows) = (["namespace", "size", "commands/s", "from", "to", "proposer"], Vec::new());
     for it in &plan.namespaces {
         let [from, to] = it
             .owners
@@ -82,7 +80,7 @@ fn namespace_table(plan: &ChangePlan) -> String {
         let proposer = it.proposer.map_or("any".to_owned(), |it| it.to_string());
         rows.push(vec![it.name.clone(), size(it.bytes), it.commands_per_s.to_string(), from, to, proposer]);
     }
-    if plan.namespaces.is_empty() { String::new() } else { format!("\n{}", columns(&rows)) }
+    if rows.is_empty() { String::new() } else { format!("\n{}", out::table(&headings, rows)) }
 }
 
 /// The progress in one line of at most `width` characters. The amounts are left out first, so that the time and the reason stay.

@@ -7,7 +7,7 @@ use super::{
     secret::{NewPassword, PasswordSource},
 };
 use crate::{
-    flags::{ReportFlags, read_secret_file},
+    flags::{ReportFlags, read_login_secret},
     out::{self, CommandResult},
 };
 use clap::Args;
@@ -124,18 +124,9 @@ pub struct ResetAdmin {
 impl ResetAdmin {
     pub(super) fn run(self) -> CommandResult<()> {
         let ResetAdmin { name, cluster_secret_file, source, report } = self;
-        let secret = read_secret_file("--cluster-secret-file", &cluster_secret_file)?;
-        if secret.is_empty() {
-            return Err(
-                format!("--cluster-secret-file {}: it is empty", cluster_secret_file.display()).into()
-            );
-        }
+        let secrets = vec![read_login_secret("--cluster-secret-file", &cluster_secret_file)?];
         let password = source.read()?;
-        let credentials = Credentials {
-            secrets: vec![secret.into()],
-            tls: report.server.connector()?,
-            ..Credentials::default()
-        };
+        let credentials = Credentials { secrets, tls: report.server.connector()?, ..Credentials::default() };
         let mut accounts = Accounts::new(connect(&report.server.server, &credentials)?);
         accounts.check_no_namespace(&name)?;
         accounts.set(&name, &administrator_rules(&password))?;

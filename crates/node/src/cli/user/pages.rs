@@ -96,8 +96,7 @@ fn cells(account: &Account) -> [String; 5] {
 }
 
 pub(super) fn table(accounts: &[Account]) -> String {
-    let rows = [HEADS.map(str::to_owned)].into_iter().chain(accounts.iter().map(cells));
-    columns(&rows.map(Vec::from).collect::<Vec<_>>()).trim_end().to_owned()
+    out::table(&HEADS, accounts.iter().map(cells).map(Vec::from)).trim_end().to_owned()
 }
 
 pub(super) fn details(account: &Account) -> String {
