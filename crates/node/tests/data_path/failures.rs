@@ -126,9 +126,9 @@ fn other_threads_reach_the_shards_through_the_handle() {
             value: Bytes::from(key),
             expires_ms: None,
         };
-        let written = runtime.block_on(cluster.servers[0].handle().request(request(key, set)));
+        let written = runtime.block_on(cluster.servers[0].handle().submit(request(key, set), None, None));
         assert!(matches!(written, Outcome::Written(_)), "{written:?}");
-        let read = runtime.block_on(cluster.servers[1].handle().request(request(key, Op::Get)));
+        let read = runtime.block_on(cluster.servers[1].handle().submit(request(key, Op::Get), None, None));
         assert!(matches!(&read, Outcome::Read(read) if read.record.plain(0).is_some()), "{read:?}");
     }
     let metrics = cluster.servers[0].handle().metrics();

@@ -4,7 +4,6 @@ use super::harness::{Cluster, wait_until};
 use clockwise::server::Exit;
 use clockwise_core::{
     base::ids::{Epoch, MemberNumber},
-    membership::layout_log::LayoutChange,
     placement::layout::{Layout, LayoutSpec},
 };
 use std::{
@@ -29,7 +28,7 @@ pub fn three_of_four() -> (Cluster, LayoutSpec) {
         server.handle().install_layout(first.encode().into()).unwrap();
     }
     wait_until("the first three serve", || {
-        cluster.servers[..3].iter().all(|server| server.handle().quorum().is_ok())
+        cluster.servers[..3].iter().all(|server| server.handle().status().quorum)
     });
     (cluster, all)
 }
@@ -56,16 +55,14 @@ fn a_server_joins_and_another_leaves_while_clients_write() {
         }
     });
 
-    let change = LayoutChange::Begin { on: Epoch(1), wanted: all.clone(), dead: Vec::new() };
-    cluster.servers[0].handle().change_layout(change).unwrap();
+    cluster.servers[0].handle().change_layout(Epoch(1), &Layout::new(all.clone()).unwrap()).unwrap();
     // Copying yields to the client, which writes without a pause.
     wait_until("the fourth server is a member", || (0..4).all(|server| epoch(&cluster, server) == 4));
 
     let members = all.members.iter().filter(|member| member.number != MemberNumber(1)).cloned().collect();
-    let change =
-        LayoutChange::Begin { on: Epoch(4), wanted: LayoutSpec { members, ..all }, dead: Vec::new() };
+    let wanted = Layout::new(LayoutSpec { members, ..all }).unwrap();
     wait_until("the next change begins", || {
-        cluster.servers[2].handle().change_layout(change.clone()).is_ok()
+        cluster.servers[2].handle().change_layout(Epoch(4), &wanted).is_ok()
     });
     wait_until("the first server has left", || (1..4).all(|server| epoch(&cluster, server) == 7));
 

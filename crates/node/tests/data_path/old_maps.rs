@@ -4,7 +4,7 @@ use crate::{
     growing::three_of_four,
     harness::{Client, Cluster, text, wait_until},
 };
-use clockwise_core::{base::ids::Epoch, membership::layout_log::LayoutChange, records::slot::Slot};
+use clockwise_core::{base::ids::Epoch, placement::layout::Layout, records::slot::Slot};
 use clockwise_wire::resp::Reply;
 use std::collections::BTreeSet;
 
@@ -118,8 +118,7 @@ fn connections_from_before_a_join_miss_no_key() {
     wait_for_map(&cluster, &[0, 1, 2]);
     fill(&cluster);
     let mut clients = [0, 1, 2].map(|server| connect(&cluster, server, Some("ioredis")));
-    let change = LayoutChange::Begin { on: Epoch(1), wanted: all, dead: Vec::new() };
-    cluster.servers[0].handle().change_layout(change).unwrap();
+    cluster.servers[0].handle().change_layout(Epoch(1), &Layout::new(all).unwrap()).unwrap();
     wait_until("the change is complete", || {
         cluster.servers.iter().all(|server| server.handle().layout().is_some_and(|it| it.epoch() == Epoch(4)))
     });

@@ -165,7 +165,7 @@ fn a_client_that_waits_for_two_keys_of_a_transaction_is_served_from_the_first() 
     let cluster = start(NonAtomicTransactions::Allow);
     let [mut taker, mut pusher] = [0, 0].map(|server| cluster.servers[server].plain_client());
     // A pop that a starting cluster refuses leaves no note at the proposer, so only a later probe would find its key.
-    wait_until("all serve", || cluster.servers.iter().all(|server| server.handle().quorum().is_ok()));
+    wait_until("all serve", || cluster.servers.iter().all(|server| server.handle().status().quorum));
     wait_until("the slot takes changes", || pusher.text("LPUSHX {q}urgent 0") == "0");
     // The second key sorts first.
     taker.send(&["BLPOP {q}urgent {q}later 0".to_owned()]);

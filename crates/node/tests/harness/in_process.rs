@@ -92,7 +92,7 @@ impl Cluster {
             server.handle().install_layout(Bytes::from(layout.encode())).unwrap();
         }
         cluster.wait_ready();
-        wait_until("all serve", || cluster.servers.iter().all(|server| server.handle().quorum().is_ok()));
+        wait_until("all serve", || cluster.servers.iter().all(|server| server.handle().status().quorum));
         cluster
     }
 

@@ -13,7 +13,7 @@ const LARGEST: [(&str, &str, usize); 6] = [
     ("core", "Context", 238),
     ("core", "Coordinator", 154),
     ("server", "Driver", 123),
-    ("server", "Handler", 108),
+    ("server", "Handler", 107),
     ("sim", "World", 127),
     ("store", "Engine", 146),
 ];

@@ -4,17 +4,15 @@ use super::http_memory::HttpMemory;
 use crate::{
     limits::PROVIDER_SEEDS,
     reports::cluster::Reports,
-    reports::status::{health, snapshot, status},
+    reports::status::{snapshot, status},
     state::Shared,
-    state::queues::{
-        Control, Exit, ExternalRequest, InstallError, InstallRequester, Proposal, ResourceGuard, ShardMessage,
-    },
+    state::queues::{Control, Exit, ExternalRequest, LayoutRequester, ResourceGuard, ShardMessage},
 };
 use bytes::Bytes;
 use clockwise_admin::view::{MetricsSnapshot, StatusView};
+use clockwise_commands::LayoutCommand;
 use clockwise_core::{
-    base::ids::MemberNumber,
-    membership::layout_log::LayoutChange,
+    base::ids::{Epoch, MemberNumber},
     placement::layout::Layout,
     protocol::request::{Outcome, Rejected, Request},
 };
@@ -59,19 +57,10 @@ impl ServerHandle {
         snapshot(&self.shared)
     }
 
-    /// Checks that every slot has a quorum of owners that can serve. The error gives the reason.
-    pub fn quorum(&self) -> Result<(), String> {
-        health::quorum(&self.shared)
-    }
-
     /// Sends a request to the shard that owns the key. Works on any thread and runtime.
-    pub async fn request(&self, request: Request) -> Outcome {
-        let deadline_ms = Some(request.timeout_ms);
-        self.submit(request, deadline_ms, None).await
-    }
-
+    ///
     /// `deadline_ms` is the deadline that the client has set. Without one, a write may wait longer for admission.
-    pub(super) async fn submit(
+    pub async fn submit(
         &self,
         request: Request,
         deadline_ms: Option<u64>,
@@ -96,23 +85,24 @@ impl ServerHandle {
 
     /// Makes an encoded layout durable and adopts it. Installing the same layout again is allowed. Blocks until the layout is
     /// on disk.
-    pub fn install_layout(&self, layout: Bytes) -> Result<(), InstallError> {
-        let (reply, answer) = std::sync::mpsc::sync_channel(1);
-        if !self.shared.control.send(Control::Layout { layout, asker: InstallRequester::Thread(reply) }) {
-            return Err(InstallError::Unavailable);
-        }
-        answer.recv_timeout(INSTALL_TIMEOUT).unwrap_or(Err(InstallError::Unavailable))
+    pub fn install_layout(&self, layout: Bytes) -> Result<(), String> {
+        self.ask_control(|asker| Control::Layout { layout, asker })
     }
 
     /// Proposes a change of the layout to the other members. Returns once the proposal has begun, or fails with the
     /// reason. A competing change may be decided instead: check [`ServerHandle::layout`].
-    pub fn change_layout(&self, change: LayoutChange) -> Result<(), String> {
+    pub fn change_layout(&self, on: Epoch, wanted: &Layout) -> Result<(), String> {
+        let command = LayoutCommand::Begin { on, layout: wanted.encode().into(), dead: Vec::new() };
+        self.ask_control(|asker| Control::ChangeLayout(command, asker))
+    }
+
+    fn ask_control(&self, step: impl FnOnce(LayoutRequester) -> Control) -> Result<(), String> {
         let (reply, answer) = std::sync::mpsc::sync_channel(1);
-        let busy = || Err("the server is stopping or busy".to_owned());
-        if !self.shared.control.send(Control::ChangeLayout(Proposal::Thread(change, reply))) {
-            return busy();
-        }
-        answer.recv_timeout(INSTALL_TIMEOUT).unwrap_or_else(|_| busy())
+        // A full queue drops the step with its sender, which ends the wait.
+        self.shared.control.send(step(LayoutRequester::Thread(reply)));
+        answer
+            .recv_timeout(INSTALL_TIMEOUT)
+            .unwrap_or_else(|_| Err("the server is stopping or busy".to_owned()))
     }
 
     /// The newest layout on this server's disk.

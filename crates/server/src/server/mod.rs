@@ -17,10 +17,6 @@ mod served;
 pub mod service_manager;
 mod start;
 
-pub use crate::{
-    access::budgets::check_files,
-    shard::Listeners,
-    state::queues::{Exit, InstallError},
-};
+pub use crate::{access::budgets::check_files, shard::Listeners, state::queues::Exit};
 pub use handle::ServerHandle;
 pub use start::{Server, StartError};

@@ -176,11 +176,8 @@ fn handle_for_clients(shard: &ShardThread, message: ShardMessage) {
         ShardMessage::PubSubQuery(from, cell, bytes) => {
             clients().on_peer_query(&mut driver(), from, cell, bytes)
         }
-        ShardMessage::Installed { connection, seq, result } => {
-            clients().with(&mut driver(), connection, |client| client.on_installed(seq, result))
-        }
-        ShardMessage::Answer { connection, seq, result } => {
-            clients().with(&mut driver(), connection, |client| client.on_answer(seq, result))
+        ShardMessage::Answer { connection, seq, reply } => {
+            clients().with(&mut driver(), connection, |client| client.on_answer(seq, &reply))
         }
         ShardMessage::Worked { connection, seq, worked } => {
             clients().with(&mut driver(), connection, |client| client.on_worker_done(seq, worked))
@@ -192,14 +189,6 @@ fn handle_for_clients(shard: &ShardThread, message: ShardMessage) {
             clients().with(&mut driver(), connection, |client| client.on_policy_edited(seq, result))
         }
         ShardMessage::ListClients(query) => clients().on_list_query(&mut driver(), &query),
-        ShardMessage::DescribeClients(reply) => {
-            // The receiver is gone if the HTTP client has left.
-            let _ = reply.send(clients().describe_clients(
-                &driver(),
-                None,
-                &clockwise_commands::ClientFilter::All,
-            ));
-        }
         ShardMessage::ClientLines { connection, seq, lines } => {
             clients().on_list_part(&mut driver(), connection, seq, lines)
         }

@@ -11,15 +11,17 @@ use crate::{
     folder::{COPY_LIMIT, Folder, SCALE_PAUSED, WITNESS},
     state::Shared,
     state::cluster::policy::PolicyEvent,
-    state::queues::{Control, InstallError, InstallRequester, ShardMessage},
+    state::queues::{Control, LayoutRequester, ShardMessage},
 };
 use backup::Backups;
 use bytes::Bytes;
+use clockwise_commands::LayoutCommand;
 use clockwise_core::{
     limits::HLC_RESERVE_MS, membership::layout_log::LayoutRecord, placement::layout::Layout,
     protocol::outbox::Forgets, time::hlc::Hlc,
 };
 use clockwise_store::is_full_or_read_only;
+use clockwise_wire::resp::Reply;
 use heap::HeapTrimmer;
 use layout_log::LayoutLogHost;
 use std::{
@@ -110,7 +112,7 @@ impl Control {
             Control::Policy => Some(Control::Policy),
             Control::ReserveClock(up_to) => Some(Control::ReserveClock(*up_to)),
             // The operator or the peer repeats the request.
-            Control::ChangeLayout(_)
+            Control::ChangeLayout(..)
             | Control::LayoutLog(..)
             | Control::PeerHasNewer(_)
             | Control::Entered
@@ -140,19 +142,8 @@ impl ControlThread {
         self.retries.retain(|(_, earlier)| discriminant(earlier) != kind);
         let retry = step.retry();
         let (action, result) = match step {
-            Control::Layout { layout, asker } => {
-                let result = self.install(layout, &asker);
-                let io = match &result {
-                    Err(InstallError::Io(kind, error)) => Err(io::Error::new(*kind, error.clone())),
-                    _ => Ok(()),
-                };
-                self.answer(asker, result);
-                ("install a layout", io)
-            }
-            Control::ChangeLayout(proposal) => {
-                let propose = |change| self.chain.change(change, &mut self.folder);
-                (CHANGE_LAYOUT, proposal.make(&self.shared, propose))
-            }
+            Control::Layout { layout, asker } => ("install a layout", self.install(layout, asker)),
+            Control::ChangeLayout(command, asker) => (CHANGE_LAYOUT, self.propose(command, asker)),
             Control::LayoutLog(from, message) => {
                 (CHANGE_LAYOUT, self.chain.on_message(from, message, &mut self.folder))
             }
@@ -270,42 +261,59 @@ impl ControlThread {
         due.into_iter().for_each(|(_, step)| self.step(step));
     }
 
-    fn answer(&self, asker: InstallRequester, result: Result<(), InstallError>) {
-        match (asker, result) {
+    /// `done`: what a client gets after a success.
+    fn answer(&self, asker: LayoutRequester, result: Result<(), String>, done: Reply) {
+        match asker {
             // The requesting thread may have timed out.
-            (InstallRequester::Thread(reply), result) => drop(reply.try_send(result)),
-            (InstallRequester::Client { shard, connection, seq }, result) => {
-                let answer = ShardMessage::Installed { connection, seq, result };
-                self.shared.mailboxes[usize::from(shard)].post(answer);
-            }
+            LayoutRequester::Thread(reply) => drop(reply.try_send(result)),
+            LayoutRequester::Client(to) => to.send_reply(&self.shared.mailboxes, result.map(|()| done)),
         }
     }
 
-    /// Installs the first layout of a new server. Installing the same layout again succeeds. Later layouts are decided by
+    fn propose(&mut self, command: LayoutCommand, asker: LayoutRequester) -> io::Result<()> {
+        let result = match proposal::decode(command, &self.shared) {
+            Ok(change) => self.chain.change(change, &mut self.folder),
+            Err(why) => Ok(Err(why)),
+        };
+        let answer = result.as_ref().map_or_else(|error| Err(error.to_string()), Clone::clone);
+        self.answer(asker, answer, Reply::Bulk("OK".into()));
+        result.map(drop)
+    }
+
+    fn install(&mut self, bytes: Bytes, asker: LayoutRequester) -> io::Result<()> {
+        let result = match self.check_first(bytes) {
+            Ok(Some(layout)) => self.store_first(Arc::new(layout)).map(Ok),
+            checked => Ok(checked.map(drop)),
+        };
+        let failed = |error| Err(format!("the layout could not be made durable: {error}"));
+        self.answer(asker, result.as_ref().map_or_else(failed, Clone::clone), Reply::Simple("OK".into()));
+        result.map(drop)
+    }
+
+    /// Checks the first layout of a new server. `None`: the same layout is installed already. Later layouts are decided by
     /// the members of the cluster.
-    fn install(&mut self, bytes: Bytes, asker: &InstallRequester) -> Result<(), InstallError> {
-        let layout = Arc::new(Layout::decode(bytes).map_err(InstallError::Malformed)?);
-        if layout.by_node(self.shared.node).is_none() {
-            return Err(InstallError::NotAMember);
-        }
-        if let Some(old) = self.folder.record.as_ref().map(|record| record.layout()) {
-            if old.spec().cluster != layout.spec().cluster {
-                return Err(InstallError::OtherCluster);
+    fn check_first(&self, bytes: Bytes) -> Result<Option<Layout>, String> {
+        let layout = proposal::decode_layout(bytes)?;
+        let (new, old) = (layout.spec(), self.folder.record.as_ref().map(|record| record.layout().spec()));
+        let why = match old {
+            _ if layout.by_node(self.shared.node).is_none() => "this server is not a member of the layout",
+            Some(old) if old.cluster != new.cluster => "this server belongs to another cluster",
+            Some(old) if old == new => return Ok(None),
+            Some(_) => {
+                "this server has a layout already; newer ones come from the members of its cluster only"
             }
-            if old.spec() == layout.spec() {
-                return Ok(());
+            None if self.shared.joining.wants_another(&new.cluster) => {
+                "this server waits to be added to the cluster of its seeds: use `clockwise cluster plan --add`, or \
+                 start it without --seeds"
             }
-            if matches!(asker, InstallRequester::Client { .. }) {
-                return Err(InstallError::Member);
-            }
-            return Err(InstallError::Older);
-        }
-        if self.shared.joining.wants_another(&layout.spec().cluster) {
-            return Err(InstallError::Joins);
-        }
+            None => return Ok(Some(layout)),
+        };
+        Err(why.to_owned())
+    }
+
+    fn store_first(&mut self, layout: Arc<Layout>) -> io::Result<()> {
         let record = Arc::new(LayoutRecord::first(Arc::clone(&layout)));
-        let io = |error: io::Error| InstallError::Io(error.kind(), error.to_string());
-        self.folder.save_first(&record).map_err(io)?;
+        self.folder.save_first(&record)?;
         tracing::info!(epoch = layout.epoch().0, members = layout.spec().members.len(), "layout installed");
         self.shared.set_record(Arc::clone(&record));
         self.shared.identity.confirm_if_enough();

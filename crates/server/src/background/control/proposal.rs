@@ -1,41 +1,19 @@
-//! Checks a proposed layout change on the control thread, and answers the proposer.
+//! Decodes and checks the layouts and changes that operators send.
 
-use crate::{
-    state::Shared,
-    state::queues::{InstallError, Proposal},
-};
+use crate::state::Shared;
+use bytes::Bytes;
 use clockwise_commands::LayoutCommand;
 use clockwise_core::{
-    base::ids::MemberNumber, membership::layout_log::LayoutChange, placement::layout::Layout,
+    base::ids::MemberNumber,
+    membership::layout_log::LayoutChange,
+    placement::layout::{Layout, LayoutError},
 };
-use std::io;
 
-impl Proposal {
-    /// Proposes the change with `propose`, and passes the answer on.
-    pub(super) fn make(
-        self,
-        shared: &Shared,
-        propose: impl FnOnce(LayoutChange) -> io::Result<Result<(), String>>,
-    ) -> io::Result<()> {
-        let to_answer = |result: &io::Result<Result<(), String>>| match result {
-            Ok(answer) => answer.clone(),
-            Err(error) => Err(error.to_string()),
-        };
-        let result = match self {
-            Proposal::Thread(change, reply) => {
-                let result = propose(change);
-                // The requesting thread may have timed out.
-                let _ = reply.try_send(to_answer(&result));
-                result
-            }
-            Proposal::Client(command, to) => {
-                let result = decode(command, shared).map_or_else(|why| Ok(Err(why)), propose);
-                to.send(&shared.mailboxes, to_answer(&result).map(|()| "OK".to_owned()));
-                result
-            }
-        };
-        result.map(|_| ())
-    }
+pub(super) fn decode_layout(bytes: Bytes) -> Result<Layout, String> {
+    Layout::decode(bytes).map_err(|why| match why {
+        LayoutError::BadBytes => "the layout is malformed".to_owned(),
+        why => format!("the layout is malformed: {why}"),
+    })
 }
 
 fn is_running(shared: &Shared, member: MemberNumber) -> bool {
@@ -43,10 +21,10 @@ fn is_running(shared: &Shared, member: MemberNumber) -> bool {
     own == Some(member) || shared.topology().is_some_and(|topology| topology.is_live(member))
 }
 
-fn decode(command: LayoutCommand, shared: &Shared) -> Result<LayoutChange, String> {
+pub(super) fn decode(command: LayoutCommand, shared: &Shared) -> Result<LayoutChange, String> {
     match command {
         LayoutCommand::Begin { on, layout, dead } => {
-            let layout = Layout::decode(layout).map_err(|why| InstallError::Malformed(why).to_string())?;
+            let layout = decode_layout(layout)?;
             if shared.layout().is_some_and(|own| own.spec().cluster != layout.spec().cluster) {
                 return Err("the layout is that of another cluster".to_owned());
             }

@@ -56,7 +56,7 @@ impl Clients {
     }
 
     /// The lines of `CLIENT LIST` for this shard's connections.
-    pub(crate) fn describe_clients(
+    fn describe_clients(
         &self,
         driver: &Driver,
         namespace: Option<Namespace>,

@@ -8,7 +8,7 @@ use crate::{
         render::ReplyKind,
         requests::{Counted, Handler},
     },
-    state::queues::{InstallError, Port, ReplyTo, Seq},
+    state::queues::{Port, ReplyTo, Seq},
 };
 use clockwise_commands::{PubSubCommand, Publication, Topic};
 use clockwise_core::protocol::request::Rejected;
@@ -44,11 +44,8 @@ impl Handler<'_> {
     }
 
     /// The answer to a command that the control thread has worked on.
-    pub(crate) fn on_answer(&mut self, seq: Seq, result: Result<String, String>) {
-        self.finish_with(seq, Counted::No, |writer| match result {
-            Ok(text) => writer.bulk(text.as_bytes()),
-            Err(why) => writer.error(&format!("ERR {why}")),
-        });
+    pub(crate) fn on_answer(&mut self, seq: Seq, reply: &Reply) {
+        self.finish_with(seq, Counted::No, |writer| writer.reply(reply));
     }
 
     /// The answer to an edit of the policy.
@@ -66,14 +63,6 @@ impl Handler<'_> {
             self.client.call = CallState::Ended;
         }
         self.client.wake();
-    }
-
-    /// The answer to `CW.INSTALL`.
-    pub(crate) fn on_installed(&mut self, seq: Seq, result: Result<(), InstallError>) {
-        self.finish_with(seq, Counted::No, |writer| match result {
-            Ok(()) => writer.ok(),
-            Err(why) => writer.error(&format!("ERR {why}")),
-        });
     }
 
     /// Answers a command whose reply is known. In subscriber mode, that of `PING` has the form of a message.

@@ -4,7 +4,7 @@ use super::reply::LocalReply;
 use crate::{
     redis::session::Login,
     state::Shared,
-    state::queues::{Control, InstallRequester, Proposal, ReplyTo, ShardMessage},
+    state::queues::{Control, LayoutRequester, ReplyTo, ShardMessage},
 };
 use clockwise_commands::{AdminCommand, LayoutCommand, ScaleCommand};
 use clockwise_core::records::key::Database;
@@ -31,10 +31,9 @@ pub(crate) fn run(command: AdminCommand, login: &Login, shared: &Shared) -> Loca
         AdminCommand::Identify => LocalReply::json(&crate::reports::status::identify(shared)),
         AdminCommand::Policy => LocalReply::json(&crate::reports::status::policy(shared)),
         // Answered when the layout is durable and every shard has been informed.
-        AdminCommand::Install(layout) => ask_control(|ReplyTo { shard, connection, seq }| Control::Layout {
-            layout,
-            asker: InstallRequester::Client { shard, connection, seq },
-        }),
+        AdminCommand::Install(layout) => {
+            ask_control(|to| Control::Layout { layout, asker: LayoutRequester::Client(to) })
+        }
         AdminCommand::Layout(command) => change_layout(command, shared),
         AdminCommand::Scale(command) => scale(command, shared),
         AdminCommand::Backup { release } => ask_control(move |to| Control::Backup { release, to }),
@@ -65,7 +64,7 @@ fn change_layout(command: LayoutCommand, shared: &Shared) -> LocalReply {
             let _kept = shared.control.send(Control::CopyLimit);
             LocalReply::ok()
         }
-        _ => ask_control(|to| Control::ChangeLayout(Proposal::Client(command, to))),
+        _ => ask_control(|to| Control::ChangeLayout(command, LayoutRequester::Client(to))),
     }
 }
 
@@ -75,7 +74,9 @@ fn scale(command: ScaleCommand, shared: &Shared) -> LocalReply {
         let scaling = shared.scaling.status(&shared.clock);
         return LocalReply::json(&scaling);
     }
-    shared.scaling.pause_durably(command == ScaleCommand::Pause, &shared.control);
+    shared.scaling.pause(command == ScaleCommand::Pause);
+    // If the control queue is full, the pause does not survive a restart.
+    let _kept = shared.control.send(Control::ScalePause);
     LocalReply::ok()
 }
 

@@ -10,8 +10,7 @@ use crate::{
         connection::{Connection, PendingPop, PendingRun, PendingWork, PopState, access},
         session::environment,
     },
-    state::clients::blocked::PopAddress,
-    state::queues::{Port, Seq},
+    state::queues::{Port, ReplyTo, Seq},
 };
 use clockwise_commands::{
     Answer, CommandResult, Ending, Failure, Notice, Pop, PopFinding, PopTimeout, Runner, WaitList,
@@ -30,7 +29,7 @@ fn pop_at(client: &mut Connection, seq: Seq) -> Option<&mut PendingPop> {
     }
 }
 
-fn update<T>(driver: &Driver, input: impl FnOnce(&mut WaitList<PopAddress>) -> T) -> T {
+fn update<T>(driver: &Driver, input: impl FnOnce(&mut WaitList<ReplyTo>) -> T) -> T {
     driver.shared.admin.blocked.update(&driver.shared.mailboxes, input)
 }
 
@@ -46,7 +45,7 @@ pub(crate) fn begin(handler: &mut Handler<'_>, mut pop: Pop) {
     let (now_ms, seq) = (handler.driver.reading.now.mono_ms, handler.client.replies.next_seq());
     let deadline_ms =
         if let PopTimeout::AfterMs(timeout_ms) = pop.timeout { now_ms.checked_add(timeout_ms) } else { None };
-    let address = PopAddress { shard: handler.driver.id, connection: handler.connection, seq };
+    let address = ReplyTo { shard: handler.driver.id, connection: handler.connection, seq };
     let waiter = update(handler.driver, |list| list.add_pop(address, &pop, deadline_ms, now_ms));
     let revision = handler.client.session.login.revision();
     let pending = PendingPop { pop, waiter, revision, state: PopState::Waiting };

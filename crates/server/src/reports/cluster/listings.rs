@@ -6,7 +6,10 @@ use crate::{
     access::namespaces::may_enter,
     limits::{LISTED_CLIENTS, SLOW_ARGUMENT_BYTES, SURVEY_STEP_MS},
     reports::status,
-    state::{Shared, queues::ShardMessage},
+    state::{
+        Shared,
+        queues::{ClientListQuery, ListReceiver, Purpose},
+    },
     telemetry::slow_log::{IN_NAMESPACE, SlowScope},
 };
 use bytes::BytesMut;
@@ -15,13 +18,13 @@ use clockwise_admin::{
     survey::{everyone, status_of},
     view::SettingView,
 };
-use clockwise_commands::SlowLogCommand;
+use clockwise_commands::{ClientFilter, SlowLogCommand};
 use clockwise_policy::{KeyAccess, User};
 use clockwise_wire::resp::{Protocol, Reply, ReplyParser, ReplyWriter};
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::{
-    sync::{OwnedSemaphorePermit, oneshot},
+    sync::{OwnedSemaphorePermit, mpsc},
     time::timeout,
 };
 
@@ -114,12 +117,13 @@ async fn in_time(reply: impl Future<Output = Result<Reply>>) -> Result<Reply> {
 
 /// The reply of `CLIENT LIST`, collected from all shards.
 async fn own_clients(shared: &Shared) -> Result<Reply> {
-    let busy = || Error { kind: ErrorKind::Local, message: "a shard is overloaded or stopping".to_owned() };
+    let (sender, mut parts) = mpsc::channel(shared.shards.into());
+    let (to, purpose) = (ListReceiver::Task(sender), Purpose::List(ClientFilter::All));
+    shared.admin.connections.ask_all(&shared.mailboxes, &ClientListQuery { to, purpose, namespace: None });
+    let stopping = || Error { kind: ErrorKind::Local, message: "a shard is stopping".to_owned() };
     let mut lines = Vec::new();
-    for mailbox in shared.mailboxes.iter() {
-        let (reply, answer) = oneshot::channel();
-        mailbox.request(ShardMessage::DescribeClients(reply)).map_err(|_| busy())?;
-        lines.extend(answer.await.map_err(|_| busy())?);
+    for _ in 0..shared.shards {
+        lines.extend(parts.recv().await.ok_or_else(stopping)?);
     }
     lines.sort();
     Ok(Reply::Bulk(lines.into_iter().map(|(_, line)| line).collect::<String>().into()))

@@ -2,7 +2,7 @@
 //! whatever its shard.
 
 use crate::{
-    state::queues::{ConnectionId, Seq, ShardMessage, mailbox::Mailbox},
+    state::queues::{ReplyTo, ShardMessage, mailbox::Mailbox},
     system::sync::Mutex,
 };
 use clockwise_commands::WaitList;
@@ -14,18 +14,10 @@ use std::{
 /// See [`BlockedClients::grace`], in milliseconds.
 const WORKER_GRACE_MS: u64 = 1_000;
 
-/// A blocking pop: the shard of its client, and the place of its reply.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct PopAddress {
-    pub(crate) shard: u16,
-    pub(crate) connection: ConnectionId,
-    pub(crate) seq: Seq,
-}
-
 /// The wait list of the server.
 #[derive(Debug, Default)]
 pub(crate) struct BlockedClients {
-    list: Mutex<WaitList<PopAddress>>,
+    list: Mutex<WaitList<ReplyTo>>,
     /// Until when workers may be registering their jobs, in monotonic milliseconds.
     busy_until_ms: AtomicU64,
 }
@@ -46,12 +38,12 @@ impl BlockedClients {
     pub(crate) fn update<T>(
         &self,
         mailboxes: &[Mailbox<ShardMessage>],
-        input: impl FnOnce(&mut WaitList<PopAddress>) -> T,
+        input: impl FnOnce(&mut WaitList<ReplyTo>) -> T,
     ) -> T {
         let mut list = self.list.lock();
         let result = input(&mut list);
         // Under the lock, so that the notices for a client keep their order.
-        for (PopAddress { shard, connection, seq }, notice) in list.take_notices() {
+        for (ReplyTo { shard, connection, seq }, notice) in list.take_notices() {
             mailboxes[usize::from(shard)].post(ShardMessage::PopNotice { connection, seq, notice });
         }
         result

@@ -1,7 +1,6 @@
 //! What other threads ask of the control thread, and the channel to it.
 
 use super::{
-    install_error::InstallError,
     mailbox::Mailboxes,
     message::ShardMessage,
     reply_place::{ConnectionId, Seq},
@@ -11,10 +10,10 @@ use bytes::Bytes;
 use clockwise_commands::LayoutCommand;
 use clockwise_core::{
     base::ids::MemberNumber,
-    membership::layout_log::LayoutChange,
     protocol::{message::LayoutMessage, outbox::Forgets},
     time::hlc::Hlc,
 };
+use clockwise_wire::resp::Reply;
 use std::{
     io,
     sync::{
@@ -26,22 +25,21 @@ use std::{
 /// The capacity of the queue of steps. Shards ask for few of them; the rest comes from clients.
 const WAITING: usize = 256;
 
-/// Where the result of installing a layout goes.
+/// Who learns that a layout is installed or that a proposal has begun, or why not.
 #[derive(Debug)]
-pub(crate) enum InstallRequester {
+pub(crate) enum LayoutRequester {
     /// A thread that waits.
-    Thread(SyncSender<Result<(), InstallError>>),
-    /// A client, by its connection and the place of the reply.
-    Client { shard: u16, connection: ConnectionId, seq: Seq },
+    Thread(SyncSender<Result<(), String>>),
+    Client(ReplyTo),
 }
 
 /// A durable step.
 #[derive(Debug)]
 pub(crate) enum Control {
     /// Install this encoded layout as the server's first.
-    Layout { layout: Bytes, asker: InstallRequester },
-    /// Propose a change of the layout.
-    ChangeLayout(Proposal),
+    Layout { layout: Bytes, asker: LayoutRequester },
+    /// Propose a change of the layout. The control thread decodes the layout, because that computes the owners of all slots.
+    ChangeLayout(LayoutCommand, LayoutRequester),
     /// A peer's message for the layout log.
     LayoutLog(MemberNumber, LayoutMessage),
     /// This peer works under a newer layout.
@@ -120,16 +118,7 @@ impl ControlQueue {
     }
 }
 
-/// A layout change to propose, and who gets the answer: the proposal has begun, or why it cannot.
-#[derive(Debug)]
-pub(crate) enum Proposal {
-    /// Proposed by a thread, which waits for the answer.
-    Thread(LayoutChange, SyncSender<Result<(), String>>),
-    /// Proposed by a client. The layout is decoded on the control thread, because that computes the owners of all slots.
-    Client(LayoutCommand, ReplyTo),
-}
-
-/// The place of a reply to a client, for commands that another thread works on.
+/// The place of a reply to a client, as other threads name it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReplyTo {
     pub(crate) shard: u16,
@@ -140,7 +129,13 @@ pub(crate) struct ReplyTo {
 impl ReplyTo {
     /// Sends the answer, or why nothing was done.
     pub(crate) fn send(self, mailboxes: &Mailboxes, result: Result<String, String>) {
+        self.send_reply(mailboxes, result.map(|text| Reply::Bulk(text.into())));
+    }
+
+    /// The same for an answer of any type.
+    pub(crate) fn send_reply(self, mailboxes: &Mailboxes, result: Result<Reply, String>) {
         let ReplyTo { shard, connection, seq } = self;
-        mailboxes[usize::from(shard)].post(ShardMessage::Answer { connection, seq, result });
+        let reply = result.unwrap_or_else(|why| Reply::Error(format!("ERR {why}").into()));
+        mailboxes[usize::from(shard)].post(ShardMessage::Answer { connection, seq, reply });
     }
 }

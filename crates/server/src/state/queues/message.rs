@@ -2,7 +2,6 @@
 
 use super::{
     crossing::Crossing,
-    install_error::InstallError,
     published::{BusRequest, MessageBatch},
     reply_place::{ConnectionId, Seq},
 };
@@ -18,6 +17,7 @@ use clockwise_core::{
     time::{hlc::Hlc, timekeeper::Judgement},
 };
 use clockwise_store::{Flushed, JobDone};
+use clockwise_wire::resp::Reply;
 use std::{any::Any, collections::BTreeSet, sync::Arc};
 use tokio::sync::oneshot;
 
@@ -68,13 +68,11 @@ pub(crate) enum ShardMessage {
     Link(Box<Handover>),
     /// The peer book has a new number of shards for a peer.
     PeerShards,
-    /// The result of installing a client's layout.
-    Installed { connection: ConnectionId, seq: Seq, result: Result<(), InstallError> },
     /// Preserve all changes that the shard has applied so far, for a backup. The shard answers with its part of the
     /// backup.
     Checkpoint(std::sync::mpsc::Sender<std::io::Result<clockwise_store::checkpoint::Part>>),
-    /// The answer to a command of a client that another thread has worked on, or why nothing was done.
-    Answer { connection: ConnectionId, seq: Seq, result: Result<String, String> },
+    /// The answer to a command of a client that another thread has worked on.
+    Answer { connection: ConnectionId, seq: Seq, reply: Reply },
     /// A worker thread has computed a step of a client's command.
     Worked { connection: ConnectionId, seq: Seq, worked: WorkedRun },
     /// The wait list has a notice for a blocking pop.
@@ -93,8 +91,6 @@ pub(crate) enum ShardMessage {
     EndLeases,
     /// A client asks for a list of all connections.
     ListClients(Box<ClientListQuery>),
-    /// The HTTP thread asks for the lines of `CLIENT LIST`.
-    DescribeClients(oneshot::Sender<Lines>),
     /// The answer of one shard to a [`ClientListQuery`].
     ClientLines { connection: ConnectionId, seq: Seq, lines: Lines },
     /// The record of a layout is durable.
@@ -268,6 +264,6 @@ pub(crate) enum ListReceiver {
         connection: ConnectionId,
         seq: Seq,
     },
-    /// It answers another server.
+    /// It answers another server, or a request over HTTP.
     Task(tokio::sync::mpsc::Sender<Lines>),
 }

@@ -4,7 +4,6 @@ mod control;
 pub(crate) mod copy_reads;
 pub(crate) mod crossing;
 pub(crate) mod eviction;
-mod install_error;
 pub(crate) mod job_queue;
 pub(crate) mod lifecycle;
 mod log_queue;
@@ -14,9 +13,8 @@ mod published;
 mod reply_place;
 pub(crate) mod workers;
 
-pub(crate) use control::{Control, ControlQueue, InstallRequester, Proposal, ReplyTo};
+pub(crate) use control::{Control, ControlQueue, LayoutRequester, ReplyTo};
 pub(crate) use crossing::{Crossed, Crossing, wait_for_gates};
-pub use install_error::InstallError;
 pub use lifecycle::Exit;
 pub(crate) use log_queue::LogQueue;
 pub(crate) use mailbox::Mailboxes;
