@@ -14,19 +14,15 @@ use axum::{
     http::{HeaderMap, StatusCode, Uri, header, request::Parts},
     response::{IntoResponse, Response},
 };
-use clockwise_core::{
-    protocol::request::Level,
-    records::key::{Database, Namespace},
-};
+use clockwise_core::{protocol::request::Level, records::key::Database};
 use clockwise_policy::User;
 use clockwise_wire::resp::Args;
 use std::{collections::BTreeMap, net::Ipv4Addr, sync::Arc};
 
 /// The user of a request to a read-only route.
 pub(super) struct Viewer<'a> {
-    service: &'a dyn KeyService,
     state: &'a ConnectionState,
-    login: Login,
+    pub(super) login: Login<'a>,
 }
 
 impl<'a> Viewer<'a> {
@@ -37,13 +33,13 @@ impl<'a> Viewer<'a> {
 
     /// The level of the viewer's reads in a database.
     pub(super) fn read_level(&self, database: Database) -> Level {
-        self.login.levels(self.service, database.namespace()).read
+        self.login.levels(database.namespace()).read
     }
 
-    /// Like [`Viewer::of`] for any user. The route must show nothing outside of [`Viewer::namespace`].
+    /// Like [`Viewer::of`] for any user. The route must show nothing outside of [`Login::namespace`].
     pub(super) async fn of_keys(served: &'a dyn Served, head: &'a Parts) -> Result<Viewer<'a>, Failure> {
-        let (service, state) = (served.keys().map_err(Failure::not_ready)?, ConnectionState::of(head));
-        Viewer::admit(service, head, Login::of(service, head, state).await?)
+        let service = served.keys().map_err(Failure::not_ready)?;
+        Viewer::admit(head, Login::of(service, head).await?)
     }
 
     /// Like [`Viewer::of`], but judges by this server's copy of the users even if that may be outdated, as `CW.STATUS`
@@ -55,11 +51,7 @@ impl<'a> Viewer<'a> {
     /// Like [`Viewer::of_status`] for any user.
     pub(super) async fn of_session(served: &'a dyn Served, head: &'a Parts) -> Result<Viewer<'a>, Failure> {
         let service = served.keys().map_err(Failure::not_ready)?;
-        Viewer::admit(
-            service,
-            head,
-            Login::under(service.known_policy(), service, head, ConnectionState::of(head)).await?,
-        )
+        Viewer::admit(head, Login::under(service.known_policy(), service, head).await?)
     }
 
     /// Such a user may run `CLIENT LIST` or `SLOWLOG`, but a route would show all clients.
@@ -68,24 +60,19 @@ impl<'a> Viewer<'a> {
         if self.user().namespace().is_none() { Ok(self) } else { Err(Failure::forbidden(why.to_owned())) }
     }
 
-    /// See [`Login::namespace`].
-    pub(super) fn namespace(&self, chosen: Option<&[u8]>) -> Result<Option<Namespace>, Failure> {
-        self.login.namespace(self.service, chosen)
-    }
-
-    fn admit(service: &'a dyn KeyService, head: &'a Parts, login: Login) -> Result<Viewer<'a>, Failure> {
-        let viewer = Viewer { service, state: ConnectionState::of(head), login };
+    fn admit(head: &'a Parts, login: Login<'a>) -> Result<Viewer<'a>, Failure> {
+        let (service, state) = (login.keys, ConnectionState::of(head));
         // Not "without `Authorization`": a user without a password accepts any.
-        if viewer.needs_no_password() {
+        if login.needs_no_password() {
             check_host(service, &head.headers)?;
             if let Some(why) = web_pages::foreign_page(&head.headers) {
                 return Err(Failure::host_not_allowed(why));
             }
         }
-        if !viewer.state.become_client(service) {
+        if !state.become_client(service) {
             return Err(Failure::too_many_clients());
         }
-        Ok(viewer)
+        Ok(Viewer { state, login })
     }
 
     pub(super) fn user(&self) -> &Arc<User> {
@@ -93,12 +80,7 @@ impl<'a> Viewer<'a> {
     }
 
     pub(super) fn service(&self) -> &'a dyn KeyService {
-        self.service
-    }
-
-    /// Whether anybody at the viewer's address could log in as this user.
-    pub(super) fn needs_no_password(&self) -> bool {
-        keys::needs_no_password(self.service, self.user(), self.state.remote)
+        self.login.keys
     }
 
     /// Whether the user may run the command with these words.
@@ -110,13 +92,13 @@ impl<'a> Viewer<'a> {
     pub(super) fn require(&self, words: &[&[u8]]) -> Result<(), Failure> {
         self.user().check(&Args::from_slices(words)).map_err(|denial| {
             let command = String::from_utf8_lossy(words.first().copied().unwrap_or_default());
-            self.login.refusal(self.service, &command, &denial)
+            self.login.refusal(&command, &denial)
         })
     }
 
     /// A response with JSON text, which counts as client memory until it is sent.
     pub(super) async fn counted(&self, json: String) -> Result<Response, Failure> {
-        let guard = keys::reserve_memory(self.service, self.state, json.len()).await?;
+        let guard = keys::reserve_memory(self.service(), self.state, json.len()).await?;
         Ok(keys::with_guard(guard, self.state, json_text(json)).await)
     }
 }
@@ -124,7 +106,7 @@ impl<'a> Viewer<'a> {
 /// Whether a request for the metrics, which needs no login, comes from a user who may list all namespaces.
 pub(super) async fn may_list_namespaces(served: &dyn Served, head: &Parts) -> bool {
     let Ok(service) = served.keys() else { return false };
-    Login::optional(service, head, ConnectionState::of(head)).await.is_some_and(|user| may_list(&user))
+    Login::optional(service, head).await.is_some_and(|user| may_list(&user))
 }
 
 /// The answer to a request that lacks TLS or a client certificate, unless it is a health check.

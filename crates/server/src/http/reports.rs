@@ -79,7 +79,7 @@ fn describe(viewer: &Viewer<'_>, served: &dyn Served, head: &Parts) -> Answer {
     let description = json!({
         "user": String::from_utf8_lossy(user.name()),
         "role": Role::of(user).map(Role::name),
-        "has_password": !viewer.needs_no_password(),
+        "has_password": !viewer.login.needs_no_password(),
         "namespace": user.namespace(),
         "server": reports(served)?.own_name(),
         "version": env!("CARGO_PKG_VERSION"),
@@ -128,18 +128,14 @@ async fn ring(State(served): Backend, head: Parts) -> Answer {
 
 async fn namespaces(State(served): Backend, head: Parts) -> Answer {
     let viewer = Viewer::of_keys(&*served, &head).await?;
-    let own = viewer.namespace(None)?;
+    let own = viewer.login.namespace(None)?;
     if !may_list(viewer.user()) {
         viewer.require(if own.is_some() { INFO } else { NAMESPACES })?;
     }
     guard::parameters(&head.uri, &[])?;
     let reports = Arc::clone(reports(&*served)?);
     let snapshot = reports.snapshot().await.ok_or_else(stopping)?;
-    answer(&viewer, move || match own {
-        Some(own) => reports.one_namespace(&snapshot, own),
-        None => reports.namespaces(&snapshot),
-    })
-    .await
+    answer(&viewer, move || reports.namespaces(&snapshot, own)).await
 }
 
 async fn of_policy(

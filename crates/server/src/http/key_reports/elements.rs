@@ -1,7 +1,6 @@
 //! `/v1/keys/elements`: one page of a collection of any size. The route runs the commands of a Redis client, with the user's rights.
 
 use super::{
-    failure_of,
     named_key::{NamedKey, number},
     page::{ElementPage, PageCursor, PageQuery, SHOWN_BYTES, group},
     reports,
@@ -41,7 +40,7 @@ pub(super) async fn serve(State(served): State<Arc<dyn Served>>, head: Parts) ->
     let from =
         from.ok_or_else(|| Failure::bad_request("`cursor`: expected the cursor of an earlier answer"))?;
     let (keys, key) = (viewer.service(), NamedKey::of(&parameters, &viewer, b"cw.read")?);
-    let _permit = reports(&*served)?.permit().map_err(failure_of)?;
+    let _permit = reports(&*served)?.permit().map_err(Failure::of_rejected)?;
     let entry = match keys.request(key.request(&viewer, Op::Get), None, None).await {
         Outcome::Read(read) => read.record.plain(keys.wall_ms()).and_then(|version| version.entry()),
         other => return Err(Failure::of(&other)),

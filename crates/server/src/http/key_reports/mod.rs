@@ -11,7 +11,7 @@ use super::{
     guard::{self, Viewer},
     keys::Failure,
 };
-use crate::reports::keys::{Grouping, ReportRefusal};
+use crate::reports::keys::Grouping;
 use axum::{
     Router,
     extract::State,
@@ -20,11 +20,7 @@ use axum::{
     routing::{MethodRouter, get},
 };
 use clockwise_commands::{KeyQuery, KeyReport};
-use clockwise_core::{
-    limits::KEY_BYTES,
-    protocol::request::{Outcome, Rejected},
-    records::key::Database,
-};
+use clockwise_core::{limits::KEY_BYTES, protocol::request::Rejected, records::key::Database};
 use std::{collections::BTreeMap, sync::Arc};
 use tokio::sync::oneshot;
 
@@ -75,7 +71,7 @@ async fn answer(
     mut parameters: BTreeMap<&'static str, Vec<u8>>,
     grouping: Option<Grouping>,
 ) -> Result<Response, Failure> {
-    query.namespace = viewer.namespace(parameters.remove("namespace").as_deref())?;
+    query.namespace = viewer.login.namespace(parameters.remove("namespace").as_deref())?;
     for (name, value) in parameters {
         query.set(name, &value).map_err(|why| Failure::bad_request(format!("`{name}`: {why}")))?;
     }
@@ -83,13 +79,13 @@ async fn answer(
     let (done, json) = oneshot::channel();
     // The client may have gone.
     let done = move |json: String| drop(done.send(json));
-    reports(served)?.begin(query, grouping, Arc::clone(viewer.user()), done).map_err(failure_of)?;
-    let json = json.await.map_err(|_| failure_of(ReportRefusal::NotReady))?;
+    reports(served)?.begin(query, grouping, Arc::clone(viewer.user()), done).map_err(Failure::of_rejected)?;
+    let json = json.await.map_err(|_| Failure::of_rejected(Rejected::NotReady))?;
     viewer.counted(json).await
 }
 
 fn reports(served: &dyn Served) -> Result<KeyReports, Failure> {
-    served.key_reports().ok_or_else(|| failure_of(ReportRefusal::NotReady))
+    served.key_reports().ok_or_else(|| Failure::of_rejected(Rejected::NotReady))
 }
 
 /// Every user begins in database 0. Any other database needs the right to select it.
@@ -98,11 +94,4 @@ fn require_database(viewer: &Viewer<'_>, database: Database) -> Result<(), Failu
         0 => Ok(()),
         _ => viewer.require(&[b"select", database.to_string().as_bytes()]),
     }
-}
-
-fn failure_of(refusal: ReportRefusal) -> Failure {
-    Failure::of(&Outcome::Rejected(match refusal {
-        ReportRefusal::NotReady => Rejected::NotReady,
-        ReportRefusal::Busy => Rejected::Overloaded,
-    }))
 }

@@ -33,7 +33,8 @@ impl NamedKey {
         }
         let database =
             Database::new(number(parameters, "db", 0, 0..=Database::COUNT as u64 - 1)?).unwrap_or_default();
-        let database = database.within(viewer.namespace(parameters.get("namespace").map(Vec::as_slice))?);
+        let database =
+            database.within(viewer.login.namespace(parameters.get("namespace").map(Vec::as_slice))?);
         require_database(viewer, database)?;
         viewer.require(&[command, name])?;
         let name = Bytes::copy_from_slice(name);

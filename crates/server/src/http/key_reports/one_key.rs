@@ -1,7 +1,7 @@
 //! `/v1/keys/key`: the values of one key side by side, and what each owner holds.
 
 use super::{
-    elements, failure_of,
+    elements,
     named_key::{NamedKey, number},
     preview::Preview,
     reports,
@@ -97,7 +97,7 @@ pub(super) async fn serve(State(served): State<Arc<dyn Served>>, head: Parts) ->
     let (key, may_explain) = (target.stored.clone(), viewer.may(&[b"cw.explain", &target.name]));
     let layout = keys.layout().ok_or_else(|| Failure::not_ready("this server is in no cluster yet"))?;
     // The records of all owners are in memory until the answer is built.
-    let _permit = reports(&*served)?.permit().map_err(failure_of)?;
+    let _permit = reports(&*served)?.permit().map_err(Failure::of_rejected)?;
     // The owners are asked first, because the read repairs their differences.
     let holdings = match may_explain {
         false => None,

@@ -118,7 +118,7 @@ impl Failure {
     /// The failure of a runner that only reads.
     pub(in crate::http) fn of_read(failure: &clockwise_commands::Failure) -> Failure {
         match failure {
-            clockwise_commands::Failure::Rejected(why) => Failure::of(&Outcome::Rejected(*why)),
+            clockwise_commands::Failure::Rejected(why) => Failure::of_rejected(*why),
             _ => Failure::not_ready(failure.text().split_once(' ').map_or("", |(_code, why)| why)),
         }
     }
@@ -180,7 +180,7 @@ impl Failure {
         (self.status, [("x-request-id", request_id)], retry_after, body).into_response()
     }
 
-    fn of_rejected(why: Rejected) -> Failure {
+    pub(in crate::http) fn of_rejected(why: Rejected) -> Failure {
         let unavailable = |code, message| Failure::rejected(StatusCode::SERVICE_UNAVAILABLE, code, message);
         let conflict = |code, message: String| Failure::rejected(StatusCode::CONFLICT, code, message);
         match why {

@@ -24,7 +24,8 @@ const POLICY_POLL_MS: u64 = 10;
 const OPTIONAL_WAIT: Duration = Duration::from_millis(500);
 
 /// The user of one request.
-pub(in crate::http) struct Login {
+pub(in crate::http) struct Login<'a> {
+    pub(in crate::http) keys: &'a dyn KeyService,
     user: Arc<User>,
     address: SocketAddr,
     /// The policy under which the user has logged in.
@@ -43,29 +44,19 @@ pub(in crate::http) fn is_open(keys: &dyn KeyService, address: SocketAddr) -> bo
     keys.log_in_without_password(&keys.known_policy().users, None, address).is_some()
 }
 
-/// Whether anybody at this address could log in as the user.
-pub(in crate::http) fn needs_no_password(keys: &dyn KeyService, user: &User, address: SocketAddr) -> bool {
-    if user.name() == DEFAULT_USER { is_open(keys, address) } else { user.is_nopass(None) }
-}
-
-impl Login {
+impl<'a> Login<'a> {
     /// Logs in by `Authorization`, else by the client certificate, else as `default` if that user needs no password.
-    pub(in crate::http) async fn of(
-        keys: &dyn KeyService,
-        head: &Parts,
-        state: &ConnectionState,
-    ) -> Result<Login, Failure> {
-        Login::under(current_policy(keys).await?, keys, head, state).await
+    pub(in crate::http) async fn of(keys: &'a dyn KeyService, head: &Parts) -> Result<Login<'a>, Failure> {
+        Login::under(current_policy(keys).await?, keys, head).await
     }
 
     /// The same with the users of a given policy.
     pub(in crate::http) async fn under(
         policy: Arc<ClusterPolicy>,
-        keys: &dyn KeyService,
+        keys: &'a dyn KeyService,
         head: &Parts,
-        state: &ConnectionState,
-    ) -> Result<Login, Failure> {
-        let address = state.remote;
+    ) -> Result<Login<'a>, Failure> {
+        let address = ConnectionState::of(head).remote;
         let header = head.headers.get(header::AUTHORIZATION);
         let user = match header.and_then(|header| Authorization::parse(header.as_bytes())) {
             Some(Authorization { name, password }) => {
@@ -88,19 +79,15 @@ impl Login {
                 },
             )?,
         };
-        Ok(Login { user, address, policy })
+        Ok(Login { keys, user, address, policy })
     }
 
     /// The user of a request that needs none. Credentials with an unknown name may be meant for a proxy, and are no failed login.
-    pub(in crate::http) async fn optional(
-        keys: &dyn KeyService,
-        head: &Parts,
-        state: &ConnectionState,
-    ) -> Option<Arc<User>> {
-        let users = &keys.known_policy().users;
+    pub(in crate::http) async fn optional(keys: &dyn KeyService, head: &Parts) -> Option<Arc<User>> {
+        let (users, address) = (&keys.known_policy().users, ConnectionState::of(head).remote);
         let given =
             head.headers.get(header::AUTHORIZATION).and_then(|it| Authorization::parse(it.as_bytes()));
-        let implied = keys.log_in_without_password(users, certificate_name(head), state.remote);
+        let implied = keys.log_in_without_password(users, certificate_name(head), address);
         let (name, password) = match &given {
             Some(Authorization { name: Some(name), password }) if users.get(name).is_some() => {
                 (&name[..], password)
@@ -108,30 +95,35 @@ impl Login {
             Some(Authorization { name: None, password }) if implied.is_none() => (DEFAULT_USER, password),
             _ => return implied,
         };
-        timeout(OPTIONAL_WAIT, keys.log_in(name, password, state.remote)).await.ok()?.ok()
+        timeout(OPTIONAL_WAIT, keys.log_in(name, password, address)).await.ok()?.ok()
     }
 
     pub(in crate::http) fn user(&self) -> &Arc<User> {
         &self.user
     }
 
+    /// Whether anybody at the client's address could log in as this user.
+    pub(in crate::http) fn needs_no_password(&self) -> bool {
+        if self.user.name() == DEFAULT_USER {
+            is_open(self.keys, self.address)
+        } else {
+            self.user.is_nopass(None)
+        }
+    }
+
     /// The levels of the user's requests in a keyspace.
-    pub(in crate::http) fn levels(&self, keys: &dyn KeyService, namespace: Option<Namespace>) -> Levels {
+    pub(in crate::http) fn levels(&self, namespace: Option<Namespace>) -> Levels {
         let levels = if namespace.is_some() { Levels::in_namespace } else { Levels::new };
-        levels(keys.request_defaults().levels, self.user.levels(), &SessionChange::default())
+        levels(self.keys.request_defaults().levels, self.user.levels(), &SessionChange::default())
     }
 
     /// The namespace of a request: the user's own, or the one that an administrator has `chosen`. `None`: the sharded keyspace.
-    pub(in crate::http) fn namespace(
-        &self,
-        keys: &dyn KeyService,
-        chosen: Option<&[u8]>,
-    ) -> Result<Option<Namespace>, Failure> {
+    pub(in crate::http) fn namespace(&self, chosen: Option<&[u8]>) -> Result<Option<Namespace>, Failure> {
         let own = self.user.namespace().map(str::as_bytes);
         let Some(name) = chosen.or(own) else { return Ok(None) };
         if Some(name) != own {
             let args = Args::from_slices(&[b"cw.namespace", b"use", name]);
-            self.user.check(&args).map_err(|denial| self.refusal(keys, "cw.namespace", &denial))?;
+            self.user.check(&args).map_err(|denial| self.refusal("cw.namespace", &denial))?;
         }
         let entry = str::from_utf8(name).ok().and_then(|name| self.policy.namespaces.get(name));
         entry.map(|entry| Some(entry.namespace)).ok_or_else(Failure::no_namespace)
@@ -139,30 +131,23 @@ impl Login {
 
     /// Refuses a third-party web page unless it knows a password. Other programs may use any name for the server,
     /// unless the operator has listed the names.
-    pub(super) fn check_browser(&self, keys: &dyn KeyService, headers: &HeaderMap) -> Result<(), Failure> {
-        let is_checked =
-            !keys.settings().http_allowed_hosts.is_empty() || web_pages::is_from_browser(headers);
-        if !is_checked || !needs_no_password(keys, &self.user, self.address) {
+    pub(super) fn check_browser(&self, headers: &HeaderMap) -> Result<(), Failure> {
+        let settings = self.keys.settings();
+        let is_checked = !settings.http_allowed_hosts.is_empty() || web_pages::is_from_browser(headers);
+        if !is_checked || !self.needs_no_password() {
             return Ok(());
         }
-        let refusal =
-            web_pages::foreign_host(headers, keys.settings()).or_else(|| web_pages::foreign_page(headers));
+        let refusal = web_pages::foreign_host(headers, settings).or_else(|| web_pages::foreign_page(headers));
         refusal.map_or(Ok(()), |why| Err(Failure::host_not_allowed(why)))
     }
 
     /// Whether the policy may have changed since the login.
-    pub(super) fn is_outdated(&self, keys: &dyn KeyService) -> bool {
-        keys.policy().is_none_or(|policy| !Arc::ptr_eq(&policy, &self.policy))
+    pub(super) fn is_outdated(&self) -> bool {
+        self.keys.policy().is_none_or(|policy| !Arc::ptr_eq(&policy, &self.policy))
     }
 
     /// Refuses and audits a request unless the user may select its database and send the command that does the same.
-    pub(super) fn check(
-        &self,
-        keys: &dyn KeyService,
-        verb: Verb,
-        target: &Target,
-        headers: &HeaderMap,
-    ) -> Result<(), Failure> {
+    pub(super) fn check(&self, verb: Verb, target: &Target, headers: &HeaderMap) -> Result<(), Failure> {
         if self.user.is_unrestricted() {
             return Ok(());
         }
@@ -170,17 +155,17 @@ impl Login {
         let words = [command.as_bytes(), &target.key, b"value"];
         let args = Args::from_slices(&words[..if verb == Verb::Put { 3 } else { 2 }]);
         let database = self.user.check_database(target.database.to_string().as_bytes());
-        database.and_then(|()| self.user.check(&args)).map_err(|denial| self.refusal(keys, command, &denial))
+        database.and_then(|()| self.user.check(&args)).map_err(|denial| self.refusal(command, &denial))
     }
 
     /// Refuses and audits a read that has found a collection, unless the user may read all types. The right to `GET` covers only strings.
-    pub(super) fn check_collection(&self, keys: &dyn KeyService, target: &Target) -> Result<(), Failure> {
+    pub(super) fn check_collection(&self, target: &Target) -> Result<(), Failure> {
         let args = Args::from_slices(&[b"cw.read", &target.key]);
-        self.user.check(&args).map_err(|denial| self.refusal(keys, "cw.read", &denial))
+        self.user.check(&args).map_err(|denial| self.refusal("cw.read", &denial))
     }
 
-    pub(in crate::http) fn refusal(&self, keys: &dyn KeyService, command: &str, denial: &Denial) -> Failure {
-        keys.audit_refusal(&self.user, self.address, command, denial);
+    pub(in crate::http) fn refusal(&self, command: &str, denial: &Denial) -> Failure {
+        self.keys.audit_refusal(&self.user, self.address, command, denial);
         Failure::forbidden(denial.explanation(self.user.name()))
     }
 }

@@ -47,7 +47,7 @@ use clockwise_core::{
 use clockwise_wire::context;
 pub(super) use failure::Failure;
 use input::RequestBody;
-pub(super) use login::{Login, is_open, needs_no_password};
+pub(super) use login::{Login, is_open};
 pub(super) use paged::complete;
 use std::{sync::Arc, time::Duration};
 pub(super) use target::decode;
@@ -88,8 +88,8 @@ pub(super) fn discard(request: Request) {
 async fn answer(served: &dyn Served, head: &Parts, input: &mut RequestBody) -> Result<Response, Failure> {
     let keys = served.keys().map_err(Failure::not_ready)?;
     let state = ConnectionState::of(head);
-    let login = Login::of(keys, head, state).await?;
-    login.check_browser(keys, &head.headers)?;
+    let login = Login::of(keys, head).await?;
+    login.check_browser(&head.headers)?;
     if !state.become_client(keys) {
         return Err(Failure::too_many_clients());
     }
@@ -99,9 +99,9 @@ async fn answer(served: &dyn Served, head: &Parts, input: &mut RequestBody) -> R
         _ => Verb::Get,
     };
     let target = target::read(&head.uri, verb)?;
-    login.check(keys, verb, &target, &head.headers)?;
+    login.check(verb, &target, &head.headers)?;
     let Target { options, expiry, .. } = target;
-    let namespace = login.namespace(keys, target.namespace.as_deref())?;
+    let namespace = login.namespace(target.namespace.as_deref())?;
     let key = key::stored(target.database.within(namespace), target.key.clone());
     if namespace.is_some() {
         refuse_weak_level(keys, &key, options.level(Level::MAJORITY))?;
@@ -116,10 +116,10 @@ async fn answer(served: &dyn Served, head: &Parts, input: &mut RequestBody) -> R
             let (value, memory) = input.value(keys, state).await?;
             guard = Some(memory);
             // The client decides when the value arrives, and may have lost its rights by then.
-            if login.is_outdated(keys) {
-                let login = Login::of(keys, head, state).await?;
-                login.check(keys, verb, &target, &head.headers)?;
-                if login.namespace(keys, target.namespace.as_deref())? != namespace {
+            if login.is_outdated() {
+                let login = Login::of(keys, head).await?;
+                login.check(verb, &target, &head.headers)?;
+                if login.namespace(target.namespace.as_deref())? != namespace {
                     return Err(Failure::not_ready(REPLACED));
                 }
             }
@@ -130,7 +130,7 @@ async fn answer(served: &dyn Served, head: &Parts, input: &mut RequestBody) -> R
             Op::Delete { basis: basis(keys, &key, &head.headers)? }
         }
     };
-    let level = options.level(login.levels(keys, namespace).of(&op, head.headers.contains_key(CONTEXT)));
+    let level = options.level(login.levels(namespace).of(&op, head.headers.contains_key(CONTEXT)));
     let timeout_ms = options.timeout_ms.unwrap_or(keys.request_defaults().timeout_ms);
     let request = |op| KeyRequest { key: key.clone(), op, level, timeout_ms };
     let outcome = keys.request(request(op), options.timeout_ms, guard).await;
@@ -139,7 +139,7 @@ async fn answer(served: &dyn Served, head: &Parts, input: &mut RequestBody) -> R
         Outcome::Read(mut read) => {
             let wall_ms = keys.wall_ms();
             if has_collection(&read.record, wall_ms) {
-                login.check_collection(keys, &target)?;
+                login.check_collection(&target)?;
                 let completed = complete(keys, &request(Op::Get), &mut read).await;
                 refuse_replaced(keys, namespace).and(completed)?;
             }

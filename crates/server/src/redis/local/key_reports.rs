@@ -8,7 +8,7 @@ use crate::{
         connection::{Connection, access},
         session::Login,
     },
-    reports::keys::{KeyReports, ReportRefusal},
+    reports::keys::KeyReports,
 };
 use bytes::Bytes;
 use clockwise_commands::{Failure, KeyQuery, find};
@@ -44,16 +44,12 @@ pub(super) fn stored_values(question: Bytes, login: &Login) -> LocalReply {
 
 fn begin(
     user: &Arc<User>,
-    start: impl FnOnce(KeyReports, Arc<User>, Done) -> Result<(), ReportRefusal> + 'static,
+    start: impl FnOnce(KeyReports, Arc<User>, Done) -> Result<(), Rejected> + 'static,
 ) -> LocalReply {
     let user = Arc::clone(user);
     LocalReply::awaited(|shared, to| {
         let (reports, shared) = (KeyReports::new(shared), Arc::clone(shared));
-        let why = match start(reports, user, Box::new(move |result| to.send(&shared.mailboxes, result))) {
-            Ok(()) => return Ok(()),
-            Err(ReportRefusal::NotReady) => Rejected::NotReady,
-            Err(ReportRefusal::Busy) => Rejected::Overloaded,
-        };
-        Err(Failure::Rejected(why).text())
+        start(reports, user, Box::new(move |result| to.send(&shared.mailboxes, result)))
+            .map_err(|why| Failure::Rejected(why).text())
     })
 }

@@ -94,19 +94,10 @@ impl Reports {
         json!({ "users": self.shared.policy.current().users.iter().map(show).collect::<Vec<_>>() })
     }
 
-    /// All namespaces, with the usage that the members have reported.
-    pub(crate) fn namespaces(&self, snapshot: &Snapshot) -> Value {
-        Self::with_usage(status::namespaces(&self.shared), snapshot)
-    }
-
-    /// The same list with only this namespace.
-    pub(crate) fn one_namespace(&self, snapshot: &Snapshot, namespace: Namespace) -> Value {
+    /// All namespaces, or `only` one, with the usage that the members have reported.
+    pub(crate) fn namespaces(&self, snapshot: &Snapshot, only: Option<Namespace>) -> Value {
         let mut views = status::namespaces(&self.shared);
-        views.retain(|view| view.id == namespace.id());
-        Self::with_usage(views, snapshot)
-    }
-
-    fn with_usage(views: Vec<NamespaceView>, snapshot: &Snapshot) -> Value {
+        views.retain(|view| only.is_none_or(|namespace| view.id == namespace.id()));
         let mut usage = NamespaceUsage::of_cluster(snapshot.survey.views().map(|(_, view)| view));
         let show = |view: NamespaceView| {
             // The survey may still have a removed namespace of the same name.

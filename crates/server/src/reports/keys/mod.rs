@@ -22,6 +22,7 @@ use clockwise_admin::view::{KeyName, PlacedKey};
 use clockwise_commands::{KeyQuery, KeyReport};
 use clockwise_core::{
     placement::layout::Layout,
+    protocol::request::Rejected,
     records::key::{self, Database},
     records::slot::Slot,
 };
@@ -32,16 +33,7 @@ use serde::Serialize;
 use std::{sync::Arc, thread};
 use tokio::sync::OwnedSemaphorePermit;
 
-/// Why a report does not begin.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum ReportRefusal {
-    /// The server is in no cluster, or stops.
-    NotReady,
-    /// The server makes as many reports as it may.
-    Busy,
-}
-
-/// Makes reports on a running server.
+/// Makes reports on a running server. A report does not begin if the server is in no cluster, stops, or makes as many as it may.
 #[derive(Clone, Debug)]
 pub struct KeyReports(Arc<Shared>);
 
@@ -51,8 +43,8 @@ impl KeyReports {
     }
 
     /// Counts as one report until the result is dropped.
-    pub(crate) fn permit(&self) -> Result<OwnedSemaphorePermit, ReportRefusal> {
-        self.0.report_permits.take().ok_or(ReportRefusal::Busy)
+    pub(crate) fn permit(&self) -> Result<OwnedSemaphorePermit, Rejected> {
+        self.0.report_permits.take().ok_or(Rejected::Overloaded)
     }
 
     /// Begins a report about the keys that `user` may read. `done` gets its JSON, on the report's thread. With a `grouping`,
@@ -63,7 +55,7 @@ impl KeyReports {
         grouping: Option<Grouping>,
         user: Arc<User>,
         done: impl FnOnce(String) + Send + 'static,
-    ) -> Result<(), ReportRefusal> {
+    ) -> Result<(), Rejected> {
         let make = move |shared: &Shared, layout: Arc<Layout>| {
             let (question, members) =
                 (Question::new(&query, grouping, &user), MemberClients::new(shared, layout));
@@ -85,12 +77,12 @@ impl KeyReports {
         question: Bytes,
         user: Arc<User>,
         done: impl FnOnce(Result<String, String>) + Send + 'static,
-    ) -> Result<(), ReportRefusal> {
+    ) -> Result<(), Rejected> {
         let make = move |shared: &Shared, layout: Arc<Layout>| {
             let question: Question = serde_json::from_slice(&question).map_err(|_| question::INVALID)?;
             answer(shared, &layout, &question, Some(user))
         };
-        self.spawn(self.0.report_permits.take_for_part().ok_or(ReportRefusal::Busy)?, make, done)
+        self.spawn(self.0.report_permits.take_for_part().ok_or(Rejected::Overloaded)?, make, done)
     }
 
     /// Begins to answer a question of `clockwise verify`.
@@ -98,7 +90,7 @@ impl KeyReports {
         &self,
         question: Bytes,
         done: impl FnOnce(Result<String, String>) + Send + 'static,
-    ) -> Result<(), ReportRefusal> {
+    ) -> Result<(), Rejected> {
         let make = move |shared: &Shared, layout: Arc<Layout>| {
             stored_values::answer(shared, &layout, &question).map_err(str::to_owned)
         };
@@ -110,11 +102,11 @@ impl KeyReports {
         permit: OwnedSemaphorePermit,
         make: impl FnOnce(&Shared, Arc<Layout>) -> T + Send + 'static,
         done: impl FnOnce(T) + Send + 'static,
-    ) -> Result<(), ReportRefusal> {
+    ) -> Result<(), Rejected> {
         if self.0.lifecycle.stopping() {
-            return Err(ReportRefusal::NotReady);
+            return Err(Rejected::NotReady);
         }
-        let layout = self.0.layout().ok_or(ReportRefusal::NotReady)?;
+        let layout = self.0.layout().ok_or(Rejected::NotReady)?;
         let shared = Arc::clone(&self.0);
         let run = move || {
             let _guard = shared.panic_guard("a report about keys");
@@ -123,7 +115,7 @@ impl KeyReports {
             drop(permit);
             done(report);
         };
-        thread::Builder::new().name("keys".to_owned()).spawn(run).map(drop).map_err(|_| ReportRefusal::Busy)
+        thread::Builder::new().name("keys".to_owned()).spawn(run).map(drop).map_err(|_| Rejected::Overloaded)
     }
 }
 
