@@ -6,7 +6,11 @@ use crate::{
     state::queues::{Control, ShardMessage},
     telemetry::condition::Condition,
 };
-use clockwise_core::{base::ids::MemberNumber, placement::layout::Addresses, time::timekeeper::Standing};
+use clockwise_core::{
+    base::ids::MemberNumber,
+    placement::layout::{Addresses, Member},
+    time::timekeeper::Standing,
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Shared {
@@ -44,6 +48,14 @@ impl Shared {
             self.mailboxes.broadcast(|| ShardMessage::PeerShards);
         }
         self.store_addresses();
+    }
+
+    /// Where a member is reached. It may have moved since the layout was made.
+    pub(crate) fn addresses_of(&self, member: &Member) -> Addresses {
+        match member.node == self.node {
+            true => self.settings.advertise.clone(),
+            false => self.book.addresses(member.number).unwrap_or_else(|| member.addresses.clone()),
+        }
     }
 
     /// Has the control thread store the addresses of the others, if they have changed.

@@ -13,7 +13,7 @@ pub(crate) use gauges::{Gauges, ServerLoad};
 pub(crate) use table::{Metric, NUMBERS};
 pub(super) use traffic::error_code;
 
-use crate::system::sync::Mutex;
+use crate::system::sync::{Mutex, Published};
 use clockwise_admin::view::Numbers;
 use clockwise_commands::{Access, Metric as CommandMetric, Weakening};
 use clockwise_core::protocol::outbox::Event;
@@ -232,7 +232,7 @@ pub(crate) struct Metrics {
     pub(crate) shards: Vec<Arc<ShardMetrics>>,
     /// Durations of the syncs of the commit log.
     pub(crate) log_syncs: Histogram,
-    log: Mutex<LogStats>,
+    pub(crate) log: Published<LogStats>,
     pub(crate) refused_clients: AtomicU64,
     pub(crate) http_slow_clients: AtomicU64,
     pub(crate) copy_rate: super::copy_rate::CopyRate,
@@ -244,15 +244,6 @@ pub(crate) struct Metrics {
 impl Metrics {
     pub(crate) fn new(shards: usize) -> Metrics {
         Metrics { shards: (0..shards).map(|_| Arc::default()).collect(), ..Metrics::default() }
-    }
-
-    pub(crate) fn set_log(&self, log: LogStats) {
-        *self.log.lock() = log;
-    }
-
-    /// The size of the commit log on the disk.
-    pub(crate) fn log_kept_bytes(&self) -> u64 {
-        self.log.lock().kept_bytes
     }
 
     /// The keys that this server has evicted since its start.

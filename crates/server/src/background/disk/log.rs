@@ -238,7 +238,7 @@ impl LogWriter {
         if std::mem::replace(&mut self.kept_mib, kept_mib) < kept_mib {
             self.shared.mailboxes.broadcast(|| ShardMessage::LogGrew);
         }
-        self.shared.metrics.set_log(stats);
+        self.shared.metrics.log.set(stats);
         Ok(())
     }
 

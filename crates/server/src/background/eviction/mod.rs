@@ -147,14 +147,14 @@ impl<'a> Evictor<'a> {
                 }
             }
         }
-        self.shared.eviction.set_room_bytes(None);
+        self.shared.eviction.room_bytes.set(None);
         self.publish(None);
     }
 
     /// Looks at the disk, and takes a turn if space is short.
     fn step(&mut self) -> Result<Next, Interrupted> {
         let (disk, _) = self.shards.poll()?;
-        self.shared.eviction.set_room_bytes(Some(disk.room_before_eviction()));
+        self.shared.eviction.room_bytes.set(Some(disk.room_before_eviction()));
         let (looked, logged_before) = std::mem::replace(&mut self.last_look, (Instant::now(), disk.logged));
         self.most_own_bytes = self.most_own_bytes.max(disk.own());
         let passed_s = looked.elapsed().as_secs_f64().max(1e-3);

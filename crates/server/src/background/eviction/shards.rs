@@ -145,7 +145,7 @@ impl<'a> ShardAccess<'a> {
             free: self.disk.space().or(Err(Interrupted))?.available_bytes,
             reserve: shards[0].engine.disk_reserve_bytes,
             limit: self.shared.run_time.current().values.evict_above_bytes,
-            log: self.shared.metrics.log_kept_bytes(),
+            log: self.shared.metrics.log.get().kept_bytes,
             memtables: sum(|shard| shard.engine.active_bytes + shard.engine.frozen_bytes),
             hints: self.shared.metrics.hint_bytes(),
             cells: shards.iter().flat_map(|shard| &shard.cells).copied().collect(),

@@ -3,6 +3,7 @@
 use super::{pop::PendingPop, wait::PendingWait};
 use crate::{
     redis::render::{ReplyKind, Report, Verdict},
+    reports::version_view::bytes_of,
     state::queues::{Lines, Purpose, Seq},
 };
 use bytes::Bytes;
@@ -149,11 +150,7 @@ pub(crate) fn outcome_bytes(outcome: &Outcome) -> usize {
 }
 
 fn record_bytes(record: &Record) -> usize {
-    let values = record.versions.iter().map(|version| match &version.value {
-        Value::Bytes(bytes) => bytes.len(),
-        Value::Freed => 0,
-    });
-    values.sum()
+    record.versions.iter().filter_map(bytes_of).map(<[u8]>::len).sum()
 }
 
 /// The reply of a command that a runner has executed.

@@ -53,7 +53,7 @@ fn enter(name: Option<&str>, client: &mut Connection, shared: &Shared) -> Result
     Ok(())
 }
 
-/// Fails unless all members can hold a namespace.
+/// Fails until this server has a layout and a routing map.
 fn slot_chooser(shared: &Shared) -> Result<SlotChooser, String> {
     let (layout, topology) =
         shared.layout().zip(shared.topology()).ok_or_else(|| Failure::Rejected(Rejected::NotReady).text())?;

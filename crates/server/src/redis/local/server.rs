@@ -58,7 +58,7 @@ pub(crate) fn run(command: ServerCommand, client: &mut Connection, driver: &Driv
         ServerCommand::ResetStatistics => {
             match namespace {
                 Some(namespace) => driver.shared.admin.namespace_clients.reset(namespace),
-                None => driver.shared.admin.count_from(snapshot(&driver.shared)),
+                None => driver.shared.admin.since.set(Arc::new(snapshot(&driver.shared))),
             }
             LocalReply::ok()
         }

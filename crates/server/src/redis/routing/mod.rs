@@ -6,8 +6,8 @@
 //!
 //! | module | |
 //! |---|---|
-//! | `cluster_state::map_history` | the maps that this server has had, and since when each master is named |
-//! | `cluster_state::map_fetches` | which map each library on each host has fetched here |
+//! | `state::cluster::map_history` | the maps that this server has had, and since when each master is named |
+//! | `state::cluster::map_fetches` | which map each library on each host has fetched here |
 //! | [`evidence`] | which of these maps the keys of a connection fit |
 //! | [`client_map`] | the oldest map that the client of a connection may have |
 //! | [`moved`] | `MOVED`, so that the client fetches the map |

@@ -1,4 +1,4 @@
-//! Leads clients to a server that works. Shard 0 runs this, and publishes the results in `cluster_state::sentinel`.
+//! Leads clients to a server that works. Shard 0 runs this, and publishes the results in `state::cluster::sentinel`.
 //! `docs/internals/sentinel.md` has the rule, R85.
 //!
 //! | module | task |

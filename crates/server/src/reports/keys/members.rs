@@ -127,8 +127,7 @@ fn ask_one<T: DeserializeOwned>(
         return Ok((serde_json::from_str(&answer).expect("a server reads its own answers"), None));
     }
     let connect = || {
-        let addresses = shared.book.addresses(number).unwrap_or_else(|| member.addresses.clone());
-        connect_to_member(shared, &addresses.cluster, CONNECT_TIMEOUT)?.wait_up_to(timeout)
+        connect_to_member(shared, &shared.addresses_of(member).cluster, CONNECT_TIMEOUT)?.wait_up_to(timeout)
     };
     let mut client = client.map_or_else(connect, Ok).map_err(|error| reason(&error))?;
     let answer = client.json(&[b"CW.KEYS", b"LOCAL", json(&question).as_bytes()]);

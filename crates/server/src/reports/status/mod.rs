@@ -201,11 +201,6 @@ fn members(shared: &Shared) -> Vec<MemberView> {
     members
         .map(|member| {
             let own = member.node == shared.node;
-            let announced = if own {
-                Some(shared.settings.advertise.clone())
-            } else {
-                shared.book.addresses(member.number)
-            };
             let live = own || is_live(member.number);
             MemberView {
                 member: member.number.to_string(),
@@ -219,7 +214,7 @@ fn members(shared: &Shared) -> Vec<MemberView> {
                 },
                 round_trip_ms: shared.clock.round_trip_ms(member.number),
                 gossip: membership.member(member.number).cloned(),
-                addresses: announced.unwrap_or_else(|| member.addresses.clone()).into(),
+                addresses: shared.addresses_of(member).into(),
                 dc: member.dc.clone(),
                 rack: member.rack.clone(),
                 weight: member.weight,

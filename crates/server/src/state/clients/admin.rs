@@ -4,7 +4,7 @@
 use super::scripts::Scripts;
 use crate::{
     state::cluster::{map_fetches::Fetches, map_history::Maps},
-    system::sync::Mutex,
+    system::sync::{Mutex, Published},
     telemetry::{namespace_clients::NamespaceClients, slow_log::SlowLog},
 };
 use clockwise_admin::view::MetricsSnapshot;
@@ -32,7 +32,8 @@ pub(crate) struct Admin {
     pub(crate) look_ahead: clockwise_commands::Permits,
     /// The intents of the renames that this server is finishing.
     pub(crate) rename_recoveries: Mutex<std::collections::BTreeSet<bytes::Bytes>>,
-    since: Mutex<Arc<MetricsSnapshot>>,
+    /// The numbers at the last `CONFIG RESETSTAT`; zeros without one. The counters are not reset, because `/metrics` uses them too.
+    pub(crate) since: Published<Arc<MetricsSnapshot>>,
 }
 
 impl Admin {
@@ -41,16 +42,6 @@ impl Admin {
         self.slow_log.keep_only(namespaces);
         self.scripts.keep_only(namespaces);
         self.namespace_clients.keep_only(namespaces);
-    }
-
-    /// The numbers at the last `CONFIG RESETSTAT`; zeros without one.
-    pub(crate) fn since(&self) -> Arc<MetricsSnapshot> {
-        Arc::clone(&self.since.lock())
-    }
-
-    /// `CONFIG RESETSTAT`. Stores a baseline and does not reset the counters, because `/metrics` uses them too.
-    pub(crate) fn count_from(&self, now: MetricsSnapshot) {
-        *self.since.lock() = Arc::new(now);
     }
 }
 

@@ -83,7 +83,7 @@ impl ServerCall {
         }
     }
 
-    /// `None`: the bytes are malformed, or come from a later release.
+    /// `None`: the bytes are malformed.
     pub(crate) fn decode(mut input: Reader) -> Option<ServerCall> {
         Some(match input.u8().ok()? {
             0 => ServerCall::FetchScripts(std::iter::from_fn(|| input.bytes().ok()).collect()),

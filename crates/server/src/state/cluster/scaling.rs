@@ -1,11 +1,8 @@
 //! What automatic scaling shares with the rest of the server: an operator's pause, this server's scaling activity, and the
 //! cluster as the scaler sees it. The thread in `autoscale` decides and acts.
 
+use crate::system::{clock::Clock, sync::Mutex};
 use crate::telemetry::recent;
-use crate::{
-    state::queues::{Control, ControlQueue},
-    system::{clock::Clock, sync::Mutex},
-};
 use clockwise_admin::view::{ScaleEvent, ScaleView};
 use clockwise_core::placement::scale::{ResourceLoad, ScaleReport};
 use std::{
@@ -70,12 +67,5 @@ impl Scaling {
         };
         let events = state.events.iter().map(event).collect();
         ScaleView { paused: self.is_paused(), events, ..state.view.clone() }
-    }
-
-    /// Pauses scaling, or ends the pause, and stores that state for the next start.
-    pub(crate) fn pause_durably(&self, paused: bool, control: &ControlQueue) {
-        self.pause(paused);
-        // If the control queue is full, the pause does not survive a restart.
-        let _kept = control.send(Control::ScalePause);
     }
 }

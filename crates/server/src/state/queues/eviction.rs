@@ -1,6 +1,9 @@
 //! What the eviction thread shares with other threads: its requests to the shards, and what keeps it from freeing space.
 
-use crate::{settings::Eviction, system::sync::Mutex};
+use crate::{
+    settings::Eviction,
+    system::sync::{Mutex, Published},
+};
 use bytes::Bytes;
 use clockwise_core::{
     local::eviction::Blocked,
@@ -52,7 +55,8 @@ pub(crate) struct ShardUsage {
 pub(crate) struct EvictionBoard {
     thread: OnceLock<Thread>,
     blocked: Mutex<Option<Blocked>>,
-    room_bytes: Mutex<Option<u64>>,
+    /// How much can be written before eviction may begin. `None`: it is off, or the disk is not measured yet.
+    pub(crate) room_bytes: Published<Option<u64>>,
     is_too_slow: AtomicBool,
     /// Since when writes wait for the eviction of another member, in monotonic milliseconds.
     held_since_ms: Mutex<Option<u64>>,
@@ -87,15 +91,6 @@ impl EvictionBoard {
         let holds = is_asked && since_ms.is_none_or(|since_ms| now_ms < since_ms + LONGEST_HOLD_MS);
         *since_ms = holds.then(|| since_ms.unwrap_or(now_ms));
         holds
-    }
-
-    /// How much can be written before eviction may begin. `None`: it is off, or the disk is not measured yet.
-    pub(crate) fn room_bytes(&self) -> Option<u64> {
-        *self.room_bytes.lock()
-    }
-
-    pub(crate) fn set_room_bytes(&self, bytes: Option<u64>) {
-        *self.room_bytes.lock() = bytes;
     }
 
     pub(crate) fn blocked(&self) -> Option<Blocked> {

@@ -14,7 +14,7 @@ impl Metrics {
             http_slow_clients: self.http_slow_clients.load(Relaxed),
             traffic: self.traffic(),
             recovery: self.recovery.get().cloned().unwrap_or_default(),
-            log: log_numbers(&self.log.lock()),
+            log: log_numbers(&self.log.get()),
             clients: shards.iter().map(|shard| shard.clients.get()).sum(),
             shards: shards.iter().enumerate().map(|(number, shard)| shard.numbers(number)).collect(),
             ..Default::default()

@@ -1,7 +1,7 @@
 //! Statistics about clients for `INFO`: connections, keys that were found, errors, and rates per second.
 
 use super::{Metrics, counter::Counter};
-use crate::system::sync::Mutex;
+use crate::system::sync::{Mutex, Published};
 use crate::telemetry::copy_rate::CopySample;
 use clockwise_admin::view::{Rates, Traffic};
 use clockwise_core::records::counts::DatabaseCounts;
@@ -61,7 +61,7 @@ pub(crate) fn error_code(error: &[u8]) -> String {
 pub(crate) struct ServerTraffic {
     pub(crate) accepted: AtomicU64,
     /// The last counts of all keys and of keys that expire, for the plain port and for the cluster port.
-    keys: [Mutex<(DatabaseCounts, DatabaseCounts)>; 2],
+    pub(crate) keys: [Published<(DatabaseCounts, DatabaseCounts)>; 2],
     last: Mutex<Measurement>,
 }
 
@@ -95,16 +95,6 @@ impl Metrics {
             bytes_out: rate(totals.bytes_out, last.totals.bytes_out),
         };
         *last = Measurement { at_ms: now_ms, totals, rates };
-    }
-
-    /// The last counts of all keys and of keys that expire, for this port.
-    pub(crate) fn counted_keys(&self, cluster: bool) -> (DatabaseCounts, DatabaseCounts) {
-        self.traffic.keys[usize::from(cluster)].lock().clone()
-    }
-
-    /// Stores new counts for this port.
-    pub(crate) fn set_counted_keys(&self, cluster: bool, counts: (DatabaseCounts, DatabaseCounts)) {
-        *self.traffic.keys[usize::from(cluster)].lock() = counts;
     }
 
     pub(crate) fn traffic(&self) -> Traffic {

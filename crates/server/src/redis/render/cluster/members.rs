@@ -27,11 +27,7 @@ pub(super) struct NodeEntry {
 
 pub(super) fn entry(shared: &Shared, topology: &Topology, number: MemberNumber) -> Option<NodeEntry> {
     let member = topology.layout.member(number)?;
-    let addresses = match member.node == shared.node {
-        true => shared.settings.advertise.clone(),
-        false => shared.book.addresses(number).unwrap_or_else(|| member.addresses.clone()),
-    };
-    Some(entry_of(member.node.to_string(), &addresses))
+    Some(entry_of(member.node.to_string(), &shared.addresses_of(member)))
 }
 
 pub(super) fn entry_of(id: String, addresses: &Addresses) -> NodeEntry {

@@ -155,7 +155,9 @@ fn memory(driver: &Driver) -> Lines {
         ("maxmemory_human", human(0)),
         ("maxmemory_policy", driver.shared.run_time.current().values.eviction.redis_text().to_owned()),
     ];
-    lines.extend(driver.shared.eviction.room_bytes().map(|it| ("clockwise_eviction_room", it.to_string())));
+    lines.extend(
+        driver.shared.eviction.room_bytes.get().map(|it| ("clockwise_eviction_room", it.to_string())),
+    );
     lines
 }
 
@@ -255,7 +257,7 @@ impl Report {
             everything || *is_default && default || requested.iter().any(|word| is(word, &[name]))
         });
         let mut metrics = snapshot(&driver.shared);
-        let since = driver.shared.admin.since();
+        let since = driver.shared.admin.since.get();
 
         let (mut text, mut keys) = (String::new(), false);
         for (section, _) in sections {
@@ -274,11 +276,12 @@ impl Report {
 
     /// The whole text. `counts` are all keys and the keys that expire. If counting has failed, the last counts are shown.
     pub(crate) fn finish(self, driver: &Driver, counts: Option<(DatabaseCounts, DatabaseCounts)>) -> String {
-        let (metrics, is_cluster) = (&driver.shared.metrics, self.port == Port::Cluster);
+        let is_cluster = self.port == Port::Cluster;
+        let last = &driver.shared.metrics.traffic.keys[usize::from(is_cluster)];
         if let Some(counts) = counts {
-            metrics.set_counted_keys(is_cluster, counts);
+            last.set(counts);
         }
-        let (keys, expiring) = metrics.counted_keys(is_cluster);
+        let (keys, expiring) = last.get();
         // Only this server's copies tell what expires. Keys are spread evenly, so the other slots are estimated from those.
         let counted_slots = if is_cluster { u64::from(SLOTS) } else { own_slots(driver) };
         self.with_keyspace(&keys, |database| expiring[database] * u64::from(SLOTS) / counted_slots.max(1))
