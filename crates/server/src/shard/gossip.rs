@@ -156,7 +156,7 @@ impl GossipHost {
                 is_near: dc(member) == dc(me),
                 process: gossip.written_by(member),
                 epoch: contents.map(|contents| contents.epoch).unwrap_or_default(),
-                condition: contents.and_then(|contents| contents.load.condition),
+                condition: contents.and_then(|contents| Condition::decode(contents.load.condition?)),
                 fitness: report.fitness,
                 has_backlog: report.backlog_slots > 0,
             }

@@ -52,8 +52,8 @@ pub(crate) struct Peer {
     /// The member's process that reported the other fields; 0 if none has.
     pub(crate) process: u32,
     pub(crate) epoch: Epoch,
-    /// The encoded `Condition`. `None` if the member's release does not report one.
-    pub(crate) condition: Option<u64>,
+    /// `None` until the member has checked itself.
+    pub(crate) condition: Option<Condition>,
     pub(crate) fitness: Fitness,
     /// A fit member has one too after a resync that has stalled.
     pub(crate) has_backlog: bool,
@@ -184,8 +184,7 @@ impl HealthBoard {
 
     /// Whether eviction on a member that answers frees less space than the writes take.
     pub(crate) fn has_slow_evictor(&self) -> bool {
-        let is_slow =
-            |peer: &Peer| peer.condition.and_then(Condition::decode).is_some_and(|it| it.evicts_too_slowly);
+        let is_slow = |peer: &Peer| peer.condition.is_some_and(|it| it.evicts_too_slowly);
         self.peer_reports.lock().peers.iter().any(|peer| peer.answers && is_slow(peer))
     }
 

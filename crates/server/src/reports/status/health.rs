@@ -5,7 +5,6 @@ use crate::{
     limits::{DRAIN_MS, LAYOUT_LAG_MS, MEET_MS, SETTLE_MS, SHARD_HUNG_MS, SHARD_STALL_MS},
     state::Shared,
     state::cluster::{CLUSTERS_DIFFER, SECRETS_DIFFER, VERSIONS_DIFFER},
-    telemetry::condition::Condition,
 };
 use clockwise_admin::{findings::unfitness, tolerance::missing_copies, view::HealthView};
 use clockwise_core::{
@@ -87,7 +86,7 @@ pub(crate) fn complete(shared: &Shared) -> Result<(), String> {
     let own = shared.condition(shared.clock.read().now.mono_ms);
     let slots = own.ok_or("this server has not counted its incomplete slots yet")?.incomplete.count;
     let peers = shared.health.peers();
-    let conditions = peers.iter().filter(|peer| peer.answers).map(|peer| Condition::decode(peer.condition?));
+    let conditions = peers.iter().filter(|peer| peer.answers).map(|peer| peer.condition);
     let incomplete: Vec<bool> = conditions.map(|it| it.is_some_and(|it| it.incomplete.count > 0)).collect();
     // A server that reaches nobody must assume that the others are complete.
     let is_needed = peers.is_empty() || (!incomplete.is_empty() && !incomplete.contains(&false));

@@ -171,7 +171,7 @@ fn of_peer(peer: &Peer, met: u32, due: Option<Epoch>, quorum_for: QuorumFor) -> 
     if due.is_some_and(|due| peer.epoch < due) {
         return Some(Obstacle::OldLayout(peer.epoch));
     }
-    let obstacle = of_condition(Condition::decode(peer.condition?), quorum_for);
+    let obstacle = of_condition(peer.condition, quorum_for);
     match (peer.fitness, obstacle) {
         _ if quorum_for != QuorumFor::Stop => obstacle,
         (Fitness::Fit, None) if peer.has_backlog => Some(Obstacle::Unfit(Fitness::Behind)),
@@ -286,7 +286,7 @@ mod tests {
             answers: true,
             process: 2,
             epoch: Epoch(4),
-            condition: Some(condition.encode()),
+            condition: Some(condition),
             fitness: Fitness::Fit,
             has_backlog: false,
             is_near: true,
@@ -305,8 +305,7 @@ mod tests {
             (well, 3, Some(4), QuorumFor::Reads, Some(Obstacle::Unheard)),
             (well, 2, Some(5), QuorumFor::Reads, Some(Obstacle::OldLayout(Epoch(4)))),
             (Peer { answers: false, ..well }, 2, None, QuorumFor::Reads, Some(Obstacle::Silent)),
-            (Peer { condition: Some(0), ..well }, 2, None, QuorumFor::Reads, Some(Obstacle::Unheard)),
-            (Peer { condition: None, ..well }, 2, None, QuorumFor::Stop, None),
+            (Peer { condition: None, ..well }, 2, None, QuorumFor::Reads, Some(Obstacle::Unheard)),
             (stalled, 2, None, QuorumFor::Reads, Some(Obstacle::Stalled)),
             (full, 2, None, QuorumFor::Reads, None),
             (full, 2, None, QuorumFor::Writes, Some(Obstacle::DiskFull)),
