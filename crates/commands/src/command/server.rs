@@ -227,11 +227,8 @@ pub enum AdminCommand {
         /// Delete the last backup instead of making a new one.
         release: bool,
     },
-    /// `CW.BACKUP POLICY`: the users, with the hashes of their passwords, and the settings.
-    BackupPolicy {
-        /// The client backs up namespaces too.
-        with_namespaces: bool,
-    },
+    /// `CW.BACKUP POLICY NAMESPACES`: the users, with the hashes of their passwords, the settings and the namespaces.
+    BackupPolicy,
     /// `CW.BACKUP DONE`: a backup of the cluster is complete.
     BackupDone,
     /// `CW.VERIFY question`.

@@ -182,7 +182,7 @@ pub(crate) static CW_SCALE: CommandSpec = command("cw.scale", Group::Cluster, AD
     ]);
 
 pub(crate) static CW_BACKUP: CommandSpec = command("cw.backup", Group::Server, ADMIN)
-    .args(-1, "[RELEASE|POLICY [NAMESPACES]|DONE]")
+    .args(-1, "[RELEASE|POLICY NAMESPACES|DONE]")
     .docs("0.1.0", "Keeps the server's data in a folder until RELEASE; answers the users; notes a backup")
     .complexity("O(N) for N tables")
     .parse(parse_cw_backup);
@@ -193,10 +193,8 @@ fn parse_cw_backup(args: &Args) -> Result<Command, WireError> {
         (Some(word), None) if is(word, "release") => {
             Ok(Command::Admin(AdminCommand::Backup { release: true }))
         }
-        (Some(word), more)
-            if is(word, "policy") && args.len() <= 3 && more.is_none_or(|it| is(it, "namespaces")) =>
-        {
-            Ok(Command::Admin(AdminCommand::BackupPolicy { with_namespaces: more.is_some() }))
+        (Some(word), Some(more)) if is(word, "policy") && is(more, "namespaces") && args.len() == 3 => {
+            Ok(Command::Admin(AdminCommand::BackupPolicy))
         }
         (Some(word), None) if is(word, "done") => Ok(Command::Admin(AdminCommand::BackupDone)),
         _ => Err(syntax()),

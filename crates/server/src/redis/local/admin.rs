@@ -37,7 +37,7 @@ pub(crate) fn run(command: AdminCommand, login: &Login, shared: &Shared) -> Loca
         AdminCommand::Layout(command) => change_layout(command, shared),
         AdminCommand::Scale(command) => scale(command, shared),
         AdminCommand::Backup { release } => ask_control(move |to| Control::Backup { release, to }),
-        AdminCommand::BackupPolicy { with_namespaces } => policy_for_backup(with_namespaces, login, shared),
+        AdminCommand::BackupPolicy => policy_for_backup(login, shared),
         AdminCommand::BackupDone => ask_control(|to| Control::BackupDone { to }),
         AdminCommand::Verify { question } => super::key_reports::stored_values(question, login),
         AdminCommand::Meet { addresses } => {
@@ -82,7 +82,7 @@ fn scale(command: ScaleCommand, shared: &Shared) -> LocalReply {
 
 /// `CW.BACKUP POLICY`, the first step of a backup. Listings leave out what a user may not read, so a backup by a user with
 /// fewer rights would lack keys without an error.
-fn policy_for_backup(with_namespaces: bool, login: &Login, shared: &Shared) -> LocalReply {
+fn policy_for_backup(login: &Login, shared: &Shared) -> LocalReply {
     let rights = login.keys();
     if !rights.reads_all() || !Database::all().all(|database| rights.may_select(database)) {
         return LocalReply::error("NOPERM a backup needs the right to read all keys in all databases");
@@ -90,11 +90,6 @@ fn policy_for_backup(with_namespaces: bool, login: &Login, shared: &Shared) -> L
     let policy = shared.policy.current();
     let mut json = serde_json::json!({ "users": policy.users, "settings": policy.settings });
     if !policy.namespaces.is_empty() {
-        if !with_namespaces {
-            return LocalReply::error(
-                "ERR this backup would lack the namespaces: upgrade the program that makes it",
-            );
-        }
         let mut namespaces = crate::reports::status::namespaces(shared);
         namespaces.retain(|it| it.staged_for.is_none());
         json["namespaces"] = serde_json::json!(namespaces);
