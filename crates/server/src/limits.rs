@@ -241,7 +241,7 @@ pub const CLIENT_READ_MOST_BYTES: usize = 64 * 1024;
 pub const PEER_READ_BYTES: usize = 64 * 1024;
 /// Least free space in a peer's read buffer.
 pub const PEER_SPARE_BYTES: usize = 16 * 1024;
-/// Bytes of one connection that may wait because of that delay.
+/// Bytes of one connection that may wait because of the simulated delay between data centres.
 pub const DELAYED_BYTES: usize = 4 * 1024 * 1024;
 /// Requests that wait in a shard's mailbox; more are refused as overload.
 pub const MAILBOX_REQUESTS: usize = OPERATIONS;
@@ -318,10 +318,10 @@ pub const MAP_RETURN_MS: u64 = 1_000;
 pub(crate) const BEHIND_PATIENCE_MS: u64 = 2_000;
 /// The other servers are assumed to name a new master at most this long after this server does, in milliseconds.
 pub const MAP_SPREAD_MS: u64 = 1_000;
-/// Former routing maps with which the keys of a connection are compared, ...
-pub const FORMER_MAPS: usize = 8;
 /// How long a cluster client's scan of all servers is assumed to take, in milliseconds.
 pub const SCAN_MS: u64 = 600_000;
+/// Former routing maps with which the keys of a connection are compared, ...
+pub const FORMER_MAPS: usize = 8;
 /// ... the number of commands after which the comparison ends without a result, ...
 pub const MAP_EVIDENCE_COMMANDS: u32 = 1_024;
 /// ... and how often the connection may get `MOVED` as the result, for each new map.

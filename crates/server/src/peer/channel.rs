@@ -36,7 +36,7 @@ impl Channel {
         handshake: impl AsyncFn(Channel) -> Result<T, Refusal>,
     ) -> Result<T, Refusal> {
         let (encryption, address) = (&shared.encryption, stream.peer_addr()?);
-        if !encryption.is_required() {
+        if !encryption.is_required {
             match handshake(Channel::plain(socket::prepare(stream)?)).await {
                 Err(Refusal::UseTls) => stream = TcpStream::connect(address).await?,
                 done => return done,
@@ -65,7 +65,7 @@ impl Channel {
             return channel.hello().await.map(|hello| (channel, hello));
         }
         let hello = channel.hello().await?;
-        match encryption.is_required() {
+        match encryption.is_required {
             true => channel.send(&Handshake::UseTls).await.and(Err(Refusal::UseTls)),
             false => Ok((channel, hello)),
         }

@@ -110,10 +110,10 @@ impl Server {
         let process = Process { starts: folder.identity.starts, run: random()? };
         let (node, witness) = (folder.identity.node, folder.witness.clone());
         let addresses = std::mem::take(&mut folder.addresses);
-        let shared = Arc::new(Shared::new(settings, node, start, process, witness, addresses, control));
-        shared
-            .encryption
-            .set_required(folder.requires_encryption(&shared.settings).map_err(StartError::Machine)?);
+        let mut shared = Shared::new(settings, node, start, process, witness, addresses, control);
+        shared.encryption.is_required =
+            folder.requires_encryption(&shared.settings).map_err(StartError::Machine)?;
+        let shared = Arc::new(shared);
         if let Some(path) = &shared.settings.audit_log {
             shared.audit.file.open(path).map_err(StartError::Machine)?;
         }

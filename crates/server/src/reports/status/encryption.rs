@@ -16,7 +16,7 @@ pub(super) fn encryption(shared: &Shared) -> EncryptionView {
     });
     let file = shared.settings.cluster_secret_file.as_ref();
     EncryptionView {
-        required: shared.encryption.is_required(),
+        required: shared.encryption.is_required,
         links: members.collect(),
         has_extra_secret: shared.secrets.current().extra.is_some(),
         lacks_secret_file: file.is_none_or(|file| file.metadata().is_ok_and(|it| !it.is_file())),

@@ -3,13 +3,7 @@
 use crate::system::sync::Mutex;
 use clockwise_core::base::{ids::MemberNumber, small_map::SmallMap};
 use clockwise_tls::peer::PeerTls;
-use std::{
-    io,
-    sync::{
-        OnceLock,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
-};
+use std::{io, sync::OnceLock};
 
 /// What is known of one link.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -25,23 +19,14 @@ pub(crate) struct LinkReport {
 /// The rule for encryption, the key, and the state of the links.
 #[derive(Debug, Default)]
 pub(crate) struct LinkEncryption {
-    is_required: AtomicBool,
+    /// Whether all links must be encrypted.
+    pub(crate) is_required: bool,
     tls: OnceLock<Result<PeerTls, String>>,
     /// By shard; at most a second old.
     links: Mutex<SmallMap<u16, Vec<LinkReport>>>,
 }
 
 impl LinkEncryption {
-    /// Called before the first link.
-    pub(crate) fn set_required(&self, is_required: bool) {
-        self.is_required.store(is_required, Relaxed);
-    }
-
-    /// Whether all links must be encrypted.
-    pub(crate) fn is_required(&self) -> bool {
-        self.is_required.load(Relaxed)
-    }
-
     /// The key is made when the first connection needs it.
     pub(crate) fn tls(&self) -> io::Result<&PeerTls> {
         let made =
