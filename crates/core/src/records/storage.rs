@@ -302,7 +302,7 @@ impl SpaceUse {
     }
 }
 
-/// The time of a stored record, by which [`Storage::page_newer`] selects. Hints have none.
+/// The time of a stored record, by which [`PageKind::Newer`] selects. Hints have none.
 pub fn record_time(slot: Slot, record: &[u8]) -> Option<u64> {
     if slot.keeps_hints() { None } else { Record::time_of(record).map(|time| time.0) }
 }
@@ -397,6 +397,21 @@ impl Page {
     }
 }
 
+/// What the reader of a page can do without. A storage may always give a plain page.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum PageKind {
+    /// All records, whole.
+    Plain,
+    /// Records may come [without their values](without_values), and those of hints may be empty.
+    Keys,
+    /// Records whose time is not above this one may be left out. Any such record in the page may be outdated, and only serves as the
+    /// cursor. The time must be at least the slot's GC watermark, or collected records may appear.
+    Newer(Hlc),
+    /// For a reader that no client waits for and that keeps no part of the page. Keys and records share large buffers, and the page
+    /// may end before its limit.
+    Bulk,
+}
+
 /// A shard's storage: the cells that the shard owns.
 pub trait Storage {
     /// Looks up the record of a key.
@@ -426,23 +441,11 @@ pub trait Storage {
 
     /// Reads the slot's records with keys above `after`, in order. The page arrives later as [`Loaded::Page`]. This may
     /// close a memtable if the slot is large, so it must not be done for every request.
-    fn page(&mut self, slot: Slot, after: Option<Bytes>, limit: PageLimit) -> JobId;
+    fn page_for(&mut self, kind: PageKind, slot: Slot, after: Option<Bytes>, limit: PageLimit) -> JobId;
 
-    /// Like [`Storage::page`], but records may come [without their values](without_values), and those of hints may be empty.
-    fn page_of_keys(&mut self, slot: Slot, after: Option<Bytes>, limit: PageLimit) -> JobId {
-        self.page(slot, after, limit)
-    }
-
-    /// Like [`Storage::page`], but may leave out records whose time is not above `since`. Any such record in the page may be outdated, and
-    /// only serves as the cursor. `since` must be at least the slot's GC watermark, or collected records may appear.
-    fn page_newer(&mut self, slot: Slot, _since: Hlc, after: Option<Bytes>, limit: PageLimit) -> JobId {
-        self.page(slot, after, limit)
-    }
-
-    /// Like [`Storage::page`], for a reader that no client waits for and that keeps no part of the page. Keys and records share large
-    /// buffers, and the page may end before its limit.
-    fn page_in_bulk(&mut self, slot: Slot, after: Option<Bytes>, limit: PageLimit) -> JobId {
-        self.page(slot, after, limit)
+    /// A [plain](PageKind::Plain) page.
+    fn page(&mut self, slot: Slot, after: Option<Bytes>, limit: PageLimit) -> JobId {
+        self.page_for(PageKind::Plain, slot, after, limit)
     }
 
     /// The latest time of the records that earlier processes have left in the slot's cell.
@@ -493,8 +496,8 @@ pub trait Storage {
         self.apply(slot, mutations)
     }
 
-    /// Lets the log store a delta for a part of the next changes that are applied (rule R81). Parts must come in order, and the folder
-    /// must have format 6. No result depends on this.
+    /// Lets the log store a delta for a part of the next changes that are applied (rule R81). Parts must come in order.
+    /// No result depends on this.
     fn note_similar(&mut self, _similarity: Similarity) {}
 
     /// Says that the record of a key will soon be read and replaced. No result depends on that.

@@ -23,7 +23,7 @@ use crate::{
     protocol::request::{ListKind, ListScope},
     protocol::task::{KeyListRequest, Requester, Step},
     records::key::{self, Databases, Namespace, StoredKey},
-    records::storage::{JobId, KeyScope, Page, PageEnd, PageLimit},
+    records::storage::{JobId, KeyScope, Page, PageEnd, PageKind, PageLimit},
     records::tree::{self, HashSpan},
     records::{counts::KeyTally, point::Point, slot::Slot, version::Record},
 };
@@ -209,7 +209,10 @@ impl Lister {
             match (page.result, page.records.last()) {
                 (Ok(PageEnd::More), Some((last, _))) if list.continues_after(last) => {
                     let after = list.resume_after(slot, last);
-                    self.pages.insert(cx.page_of_keys(page.slot, Some(after), full_page()), (number, slot));
+                    self.pages.insert(
+                        cx.page_for(PageKind::Keys, page.slot, Some(after), full_page()),
+                        (number, slot),
+                    );
                 }
                 _ => {
                     list.reading -= 1;
@@ -311,10 +314,20 @@ impl Listing {
     fn read_first_page(&self, stored: Slot, cx: &mut Context<'_>) -> JobId {
         let KeyListRequest { from, wanted, scope: ListScope { databases, .. }, .. } = self.request;
         if let Some((prefix, names)) = self.stored_prefix().zip(self.request.names.as_ref()) {
-            return cx.page_of_keys(stored, Some(key::before(&prefix).max(names.after.clone())), full_page());
+            return cx.page_for(
+                PageKind::Keys,
+                stored,
+                Some(key::before(&prefix).max(names.after.clone())),
+                full_page(),
+            );
         }
         if cx.range_sums(stored).is_none() {
-            return cx.page_of_keys(stored, databases.namespace().map(Namespace::key_prefix), full_page());
+            return cx.page_for(
+                PageKind::Keys,
+                stored,
+                databases.namespace().map(Namespace::key_prefix),
+                full_page(),
+            );
         }
         let span = HashSpan::starting_at(if from.slot == stored { from.hash } else { 0 });
         let keys = (wanted as u64).saturating_sub(self.expected).max(LEAST_RECORDS.get());

@@ -9,7 +9,7 @@ use clockwise_core::{
     limits::RECORD_BYTES,
     records::storage::{
         ExpiryCursor, Found, HashSelection, JobId, LoadError, Loaded, LoadedRecord, Lookup, Mutation, Page,
-        PageEnd, PageLimit, PinnedCell, PinnedWork, Pinning, Probe, Refusal, SpaceUse, Storage,
+        PageEnd, PageKind, PageLimit, PinnedCell, PinnedWork, Pinning, Probe, Refusal, SpaceUse, Storage,
         record_expiry,
     },
     records::tree::{RangeSums, Sum, Sums},
@@ -152,7 +152,7 @@ impl Storage for Memory {
         }
     }
 
-    fn page(&mut self, slot: Slot, after: Option<Bytes>, mut limit: PageLimit) -> JobId {
+    fn page_for(&mut self, _: PageKind, slot: Slot, after: Option<Bytes>, mut limit: PageLimit) -> JobId {
         limit.records = limit.records.min(self.most_page_records.unwrap_or(usize::MAX));
         self.next_job += 1;
         let job = JobId(self.next_job);

@@ -12,8 +12,8 @@ use clockwise_core::{
     records::counts::{DatabaseCounts, HiddenCounts},
     records::slot::Slot,
     records::storage::{
-        CompactionFilter, ExpiryCursor, HashSelection, JobId, LoadedRecord, Lookup, Mutation, PageLimit,
-        PinnedCell, PinnedWork, Pinning, Refusal, Similarity, SpaceUse, Storage,
+        CompactionFilter, ExpiryCursor, HashSelection, JobId, LoadedRecord, Lookup, Mutation, PageKind,
+        PageLimit, PinnedCell, PinnedWork, Pinning, Refusal, Similarity, SpaceUse, Storage,
     },
     records::tree::{RangeSums, Sum, lasting},
     time::hlc::Hlc,
@@ -226,24 +226,9 @@ impl Storage for Store {
         self.engine.position_of(slot, key)
     }
 
-    fn page(&mut self, slot: Slot, after: Option<Bytes>, limit: PageLimit) -> JobId {
+    fn page_for(&mut self, kind: PageKind, slot: Slot, after: Option<Bytes>, limit: PageLimit) -> JobId {
         self.touched = true;
-        self.engine.page(slot, after, limit)
-    }
-
-    fn page_of_keys(&mut self, slot: Slot, after: Option<Bytes>, limit: PageLimit) -> JobId {
-        self.touched = true;
-        self.engine.page_of_keys(slot, after, limit)
-    }
-
-    fn page_in_bulk(&mut self, slot: Slot, after: Option<Bytes>, limit: PageLimit) -> JobId {
-        self.touched = true;
-        self.engine.page_in_bulk(slot, after, limit)
-    }
-
-    fn page_newer(&mut self, slot: Slot, since: Hlc, after: Option<Bytes>, limit: PageLimit) -> JobId {
-        self.touched = true;
-        self.engine.page_newer(slot, since, after, limit)
+        self.engine.page_for(kind, slot, after, limit)
     }
 
     fn recovered_time(&self, slot: Slot) -> Hlc {

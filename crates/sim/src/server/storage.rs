@@ -10,7 +10,8 @@ use clockwise_core::{
     membership::layout_log::{LayoutRecord, Vote},
     records::storage::{
         CompactionFilter, ExpiryCursor, HashSelection, JobId, LoadError, Loaded, LoadedRecord, Lookup,
-        Mutation, PageLimit, PinnedCell, PinnedWork, Pinning, Probe, Refusal, Similarity, SpaceUse, Storage,
+        Mutation, PageKind, PageLimit, PinnedCell, PinnedWork, Pinning, Probe, Refusal, Similarity, SpaceUse,
+        Storage,
     },
     records::tree::{RangeSums, Sum},
     records::{counts::HiddenCounts, slot::Slot},
@@ -309,20 +310,8 @@ impl Storage for ShardStore {
         self.engine.position_of(slot, key)
     }
 
-    fn page(&mut self, slot: Slot, after: Option<Bytes>, limit: PageLimit) -> JobId {
-        self.engine.page(slot, after, limit)
-    }
-
-    fn page_of_keys(&mut self, slot: Slot, after: Option<Bytes>, limit: PageLimit) -> JobId {
-        self.engine.page_of_keys(slot, after, limit)
-    }
-
-    fn page_in_bulk(&mut self, slot: Slot, after: Option<Bytes>, limit: PageLimit) -> JobId {
-        self.engine.page_in_bulk(slot, after, limit)
-    }
-
-    fn page_newer(&mut self, slot: Slot, since: Hlc, after: Option<Bytes>, limit: PageLimit) -> JobId {
-        self.engine.page_newer(slot, since, after, limit)
+    fn page_for(&mut self, kind: PageKind, slot: Slot, after: Option<Bytes>, limit: PageLimit) -> JobId {
+        self.engine.page_for(kind, slot, after, limit)
     }
 
     fn recovered_time(&self, slot: Slot) -> Hlc {

@@ -4,13 +4,13 @@ use super::{
     Engine,
     job::{ExpiryPageJob, HashPageJob, Job, ScanJob, Work},
     listings::OpenListing,
-    scan::{PageKind, ScanRange},
+    scan::ScanRange,
 };
 use crate::table::ExpiringRecords;
 use clockwise_core::{
     Knob, knob,
     records::slot::Slot,
-    records::storage::{ExpiryCursor, HashSelection, JobId, PageLimit},
+    records::storage::{ExpiryCursor, HashSelection, JobId, PageKind, PageLimit},
 };
 
 /// A bulk page takes at most so many records from the active memtable. Most of them would belong to later pages of a large slot.

@@ -21,8 +21,7 @@ use clockwise_core::{
     base::{copies::Copies, ids::Lsn},
     knob,
     records::slot::Slot,
-    records::storage::{LoadError, PageLimit, without_values},
-    time::hlc::Hlc,
+    records::storage::{LoadError, PageKind, PageLimit, without_values},
 };
 use std::{sync::Arc, vec::IntoIter};
 
@@ -30,15 +29,6 @@ use std::{sync::Arc, vec::IntoIter};
 const SKIPPED_RECORDS: Knob = knob!(SKIPPED_RECORDS, 16_384, 1..=16);
 /// A shard searches at most so many entries of its memtable for newer records in one step.
 const FILTERED_ENTRIES: Knob = knob!(FILTERED_ENTRIES, 32_768, 1..=64);
-
-/// Which method of [`Storage`](clockwise_core::records::storage::Storage) a page is for.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum PageKind {
-    Plain,
-    Newer(Hlc),
-    Bulk,
-    Keys,
-}
 
 /// The range to read: slots of one cell, in order.
 #[derive(Clone, PartialEq, Eq, Debug)]

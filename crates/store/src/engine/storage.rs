@@ -1,13 +1,13 @@
 //! The engine as the [`Storage`] of a shard.
 
-use super::{Engine, ScanRange, cell, memtable, scan::PageKind};
+use super::{Engine, ScanRange, cell, memtable};
 use crate::{limits::PENDING_LOG_BYTES, table::KeyRef};
 use bytes::Bytes;
 use clockwise_core::{
     base::ids::Lsn,
     records::storage::{
-        CompactionFilter, ExpiryCursor, Found, HashSelection, JobId, Lookup, Mutation, PageLimit, Refusal,
-        Similarity, SpaceUse, Storage,
+        CompactionFilter, ExpiryCursor, Found, HashSelection, JobId, Lookup, Mutation, PageKind, PageLimit,
+        Refusal, Similarity, SpaceUse, Storage,
     },
     records::tree::{RangeSums, Sum},
     records::{counts::HiddenCounts, slot::Slot},
@@ -47,20 +47,8 @@ impl Storage for Engine {
         Some(entry.map_or(Lsn(0), |entry| entry.lsn()))
     }
 
-    fn page(&mut self, slot: Slot, after: Option<Bytes>, limit: PageLimit) -> JobId {
-        self.start_page(ScanRange { after, ..ScanRange::slot(slot) }, PageKind::Plain, limit)
-    }
-
-    fn page_of_keys(&mut self, slot: Slot, after: Option<Bytes>, limit: PageLimit) -> JobId {
-        self.start_page(ScanRange { after, ..ScanRange::slot(slot) }, PageKind::Keys, limit)
-    }
-
-    fn page_in_bulk(&mut self, slot: Slot, after: Option<Bytes>, limit: PageLimit) -> JobId {
-        self.start_page(ScanRange { after, ..ScanRange::slot(slot) }, PageKind::Bulk, limit)
-    }
-
-    fn page_newer(&mut self, slot: Slot, since: Hlc, after: Option<Bytes>, limit: PageLimit) -> JobId {
-        self.start_page(ScanRange { after, ..ScanRange::slot(slot) }, PageKind::Newer(since), limit)
+    fn page_for(&mut self, kind: PageKind, slot: Slot, after: Option<Bytes>, limit: PageLimit) -> JobId {
+        self.start_page(ScanRange { after, ..ScanRange::slot(slot) }, kind, limit)
     }
 
     fn recovered_time(&self, slot: Slot) -> Hlc {

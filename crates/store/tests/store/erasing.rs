@@ -1,7 +1,7 @@
 //! Forgotten keys leave the disk: their entries and the notes about them in tables, and the commit log.
 
 use crate::harness::{Change, Op, Server, slot, small};
-use clockwise_core::records::storage::{Lookup, Mutation, PageLimit, Storage};
+use clockwise_core::records::storage::{Lookup, Mutation, PageKind, PageLimit, Storage};
 use clockwise_store::{Compression, Options, SimDisk};
 use fastrand::Rng;
 use std::sync::Arc;
@@ -196,7 +196,7 @@ fn space_returns_after_mass_deletes_and_after_few_deletes_of_long_values() {
     for (long, batches) in [(20, &[20][..]), (0, &[3_000, 100])] {
         let (_disk, mut server, _) = large_cell(None, long);
         // A transfer keeps the budget of the start from paying for the first merge.
-        server.engines[0].page_in_bulk(slot(1), None, PageLimit { records: 1, bytes: 1 });
+        server.engines[0].page_for(PageKind::Bulk, slot(1), None, PageLimit { records: 1, bytes: 1 });
         let (mut first, mut live_bytes) = (0, 6_000_000);
         for count in batches {
             forget(&mut server, first..first + count);

@@ -4,7 +4,7 @@ use crate::harness::{Server, slot};
 use bytes::Bytes;
 use clockwise_core::{
     base::ids::{Actor, Dot, Epoch},
-    records::storage::{Mutation, PageEnd, PageLimit, Storage, without_values},
+    records::storage::{Mutation, PageEnd, PageKind, PageLimit, Storage, without_values},
     records::version::{Kind, Record, Value, Version},
 };
 use clockwise_store::{Options, SimDisk, check};
@@ -50,7 +50,11 @@ fn listed(server: &mut Server, only_keys: bool) -> Vec<(Bytes, Vec<u8>)> {
         let mut after = None;
         loop {
             let engine = &mut server.engines[0];
-            _ = if only_keys { engine.page_of_keys(of, after, limit) } else { engine.page(of, after, limit) };
+            _ = if only_keys {
+                engine.page_for(PageKind::Keys, of, after, limit)
+            } else {
+                engine.page(of, after, limit)
+            };
             server.settle();
             let page = server.take_pages().pop().expect("the job has run");
             for (key, record) in &page.records {

@@ -2,7 +2,7 @@
 
 use crate::harness::{Change, Op, Server, slot, small};
 use clockwise_core::{
-    records::storage::{PageEnd, PageLimit, Storage},
+    records::storage::{PageEnd, PageKind, PageLimit, Storage},
     time::hlc::Hlc,
 };
 use clockwise_store::Options;
@@ -26,7 +26,12 @@ fn put(server: &mut Server, key: u32, time: u64, length: usize) {
 fn newer(server: &mut Server, since: u64, records: usize) -> (BTreeMap<u32, u64>, usize) {
     let (mut found, mut after, mut pages) = (BTreeMap::new(), None, 0);
     loop {
-        server.engine(slot(1)).page_newer(slot(1), Hlc(since), after, PageLimit { records, bytes: 1 << 20 });
+        server.engine(slot(1)).page_for(
+            PageKind::Newer(Hlc(since)),
+            slot(1),
+            after,
+            PageLimit { records, bytes: 1 << 20 },
+        );
         server.settle();
         let page = server.take_pages().pop().expect("it was asked for");
         pages += 1;
@@ -145,7 +150,12 @@ fn bulk_pages_skip_nothing_where_they_take_a_part_of_the_memtable() {
     }
     let (mut found, mut after) = (Vec::new(), None);
     loop {
-        server.engine(slot(1)).page_in_bulk(slot(1), after, PageLimit { records: 1_024, bytes: 1 << 20 });
+        server.engine(slot(1)).page_for(
+            PageKind::Bulk,
+            slot(1),
+            after,
+            PageLimit { records: 1_024, bytes: 1 << 20 },
+        );
         server.settle();
         let page = server.take_pages().pop().unwrap();
         assert!(!found.is_empty() || page.records.len() < 1_024, "the first page ends early");

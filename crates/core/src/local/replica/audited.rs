@@ -5,7 +5,7 @@ use crate::{
     base::ids::MemberNumber,
     local::audit::{AuditFailure, HashedItem, Transfer, TransferKind, TransferRole},
     protocol::outbox::Event,
-    records::storage::{JobId, KeyScope, PageLimit},
+    records::storage::{JobId, KeyScope, PageKind, PageLimit},
     records::tree::{self, HashSpan},
     records::{list_end::ListEnd, slot::Slot, version::Record},
 };
@@ -47,13 +47,14 @@ impl Transfer {
     }
 
     pub(crate) fn read_page(self, after: Option<Bytes>, limit: PageLimit, cx: &mut Context<'_>) -> JobId {
-        let job = match self.kind {
+        let kind = match self.kind {
             TransferKind::Newer(since) if since >= cx.watermarks(self.slot).watermark => {
-                cx.page_newer(self.slot, since, after, limit)
+                PageKind::Newer(since)
             }
-            TransferKind::Copy => cx.store.page_in_bulk(self.slot, after, limit),
-            _ => cx.page(self.slot, after, limit),
+            TransferKind::Copy => PageKind::Bulk,
+            _ => PageKind::Plain,
         };
+        let job = cx.page_for(kind, self.slot, after, limit);
         cx.replica.audits.begin_page(self, job);
         job
     }

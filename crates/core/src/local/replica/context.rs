@@ -11,7 +11,7 @@ use crate::{
     protocol::message::{Body, Fitness, Message, OpId},
     protocol::outbox::{Action, Event, Forgets, Outbox, Send},
     protocol::task::{Members, Step, Steps},
-    records::storage::{ExpiryCursor, JobId, PageLimit, Refusal, SpaceUse, Storage, expiry_second},
+    records::storage::{ExpiryCursor, JobId, PageKind, PageLimit, Refusal, SpaceUse, Storage, expiry_second},
     records::{counts::HiddenCounts, slot::Slot, tree::Sum},
     time::hlc::{Hlc, Now},
     time::{clock::Clock, timekeeper::Judgement},
@@ -415,17 +415,6 @@ impl Context<'_> {
         self.store.recovered_time(slot)
     }
 
-    /// See [`Storage::page_newer`].
-    pub(crate) fn page_newer(
-        &mut self,
-        slot: Slot,
-        since: Hlc,
-        after: Option<Bytes>,
-        limit: PageLimit,
-    ) -> JobId {
-        self.store.page_newer(slot, since, after, limit)
-    }
-
     /// See [`Storage::page_expiring`].
     pub(crate) fn page_expiring(
         &mut self,
@@ -442,9 +431,15 @@ impl Context<'_> {
         self.store.page_is_costly(slot)
     }
 
-    /// See [`Storage::page_of_keys`].
-    pub(crate) fn page_of_keys(&mut self, slot: Slot, after: Option<Bytes>, limit: PageLimit) -> JobId {
-        self.store.page_of_keys(slot, after, limit)
+    /// See [`Storage::page_for`].
+    pub(crate) fn page_for(
+        &mut self,
+        kind: PageKind,
+        slot: Slot,
+        after: Option<Bytes>,
+        limit: PageLimit,
+    ) -> JobId {
+        self.store.page_for(kind, slot, after, limit)
     }
 
     /// Begins to read a page of a slot. The page arrives later.

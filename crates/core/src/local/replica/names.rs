@@ -10,7 +10,7 @@ use crate::{
     knob,
     limits::SCRUB_RECORDS,
     records::key::{self, Databases, Namespace},
-    records::storage::{JobId, Page, PageEnd, PageLimit},
+    records::storage::{JobId, Page, PageEnd, PageKind, PageLimit},
     records::{slot::Slot, tree::point_hash, version::Record},
     time::hlc::Hlc,
 };
@@ -134,7 +134,10 @@ impl NameIndexes {
         {
             return IndexState::Absent;
         }
-        let scan = Some((cx.page_of_keys(slot, Some(namespace.key_prefix()), page_limit()), BTreeSet::new()));
+        let scan = Some((
+            cx.page_for(PageKind::Keys, slot, Some(namespace.key_prefix()), page_limit()),
+            BTreeSet::new(),
+        ));
         cx.replica
             .names
             .indexes
@@ -208,7 +211,8 @@ impl NameIndexes {
             return true;
         }
         if let (Ok(PageEnd::More), Some((last, _))) = (page.result, page.records.last().filter(is_own)) {
-            index.scan = Some((cx.page_of_keys(slot, Some(last.clone()), page_limit()), BTreeSet::new()));
+            index.scan =
+                Some((cx.page_for(PageKind::Keys, slot, Some(last.clone()), page_limit()), BTreeSet::new()));
         }
         cx.replica.names.indexes.insert(slot, index);
         true

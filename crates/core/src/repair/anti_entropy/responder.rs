@@ -16,7 +16,7 @@ use crate::{
     local::replica::{Context, FlushRemovals},
     protocol::message::{Body, Exchange, ListEnd, Stamp, Watermarks},
     protocol::task::{ExchangeTask, Task},
-    records::storage::{JobId, Page, PageLimit},
+    records::storage::{JobId, Page, PageKind, PageLimit},
     records::tree::{self, RangeSums},
     records::{slot::Slot, version::Record},
     repair::fetch::FetchMode,
@@ -331,7 +331,7 @@ impl Responder {
             // Storing a record takes longer than comparing a key.
             let limit =
                 PageLimit { records: EXCHANGE_KEYS.get().div_ceil(4), bytes: cx.transfer_step_bytes() };
-            let job = cx.page_newer(slot, since, after, limit);
+            let job = cx.page_for(PageKind::Newer(since), slot, after, limit);
             self.newer_pages.insert(job, NewerPage { requester, step, stamp, since, until });
         }
     }

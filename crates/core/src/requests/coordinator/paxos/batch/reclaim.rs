@@ -12,7 +12,7 @@ use crate::{
     local::replica::{Context, FlushMarkers, FlushRemovals, KnownFlushes},
     protocol::{message::OpId, request::Level},
     records::key::{self, StoredKey},
-    records::storage::{JobId, Page, PageEnd, PageLimit},
+    records::storage::{JobId, Page, PageEnd, PageKind, PageLimit},
     records::{slot::Slot, version::Record},
     requests::coordinator::{
         operation::{Operation, OperationKind, Origin},
@@ -138,7 +138,7 @@ impl FlushReclaimer {
             return self.queue(slot, RmwRequest::Reclaim { flushed, finished: None }, proposer, cx);
         } else if pass.after.is_some() {
             if !matches!(KnownFlushes::of(slot, cx), KnownFlushes::Unknown) {
-                self.job = Some(cx.page_of_keys(slot, pass.after.clone(), page_limit()));
+                self.job = Some(cx.page_for(PageKind::Keys, slot, pass.after.clone(), page_limit()));
             }
             return;
         } else if !pass.must_repeat && pass.watermark > FlushRemovals::complete_above(slot, cutoff, cx) {
