@@ -30,8 +30,6 @@ pub enum Action {
     DelayBatch,
     /// Pass this message of a peer to the server's [`LayoutLog`](crate::membership::layout_log::LayoutLog).
     LayoutLog(MemberNumber, LayoutMessage),
-    /// Remember this script of a client.
-    Script(Bytes),
     /// Pass this message of a peer to the keeper of the server's policy.
     Policy(MemberNumber, Bytes),
     /// This key, for which clients of this server may wait, has a new value.

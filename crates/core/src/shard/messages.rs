@@ -538,7 +538,6 @@ fn pass_to_server(from: MemberNumber, slot: Option<Slot>, body: Body, cx: &mut C
     match body {
         Body::Gossip(body) if slot.is_none() => cx.out.gossip.push((from, body)),
         Body::LayoutLog(body) if slot.is_none() => cx.out.actions.push(Action::LayoutLog(from, body)),
-        Body::Script(text) if slot.is_none() => cx.out.actions.push(Action::Script(text)),
         Body::Policy(bytes) if slot.is_none() => cx.out.actions.push(Action::Policy(from, bytes)),
         Body::PubSub(bytes) => cx.out.actions.extend(slot.map(|slot| Action::PubSub(from, slot, bytes))),
         _ => {}

@@ -490,15 +490,6 @@ impl Shard {
         });
     }
 
-    /// Sends a script of a client to all other members.
-    pub fn share_script(&mut self, text: Bytes, now: Now, store: &mut dyn Storage, out: &mut Outbox) {
-        self.input(now, store, out, |_, cx| {
-            let others = cx.layout.spec().members.iter().map(|member| member.number);
-            let up = others.filter(|member| cx.liveness.is_live(*member)).collect();
-            cx.send_all(up, None, 0, Body::Script(text));
-        });
-    }
-
     /// The peers whose links are up.
     pub fn linked(&self) -> impl Iterator<Item = MemberNumber> + '_ {
         self.env.liveness.linked()

@@ -259,7 +259,6 @@ impl Cluster {
                 | Action::LayoutLog(..)
                 | Action::Wake(_)
                 | Action::Publish(..)
-                | Action::Script(_)
                 | Action::Policy(..) => {}
                 Action::FinishRename(intent) => self.renames.push((number, intent)),
                 Action::PubSub(from, slot, bytes) => self.published.push((number, from.0, slot, bytes)),

@@ -161,9 +161,9 @@ fn run(seed: u64, bug: Bug) -> Result<bool, String> {
             };
             // A slow link loses most messages, so its receiver lags.
             if delays[link as usize] > 2 {
-                cluster
-                    .queue
-                    .retain(|it| (it.0, it.1) != (sent.0, sent.1) || matches!(it.2.body, Body::Snapshot { .. }));
+                cluster.queue.retain(|it| {
+                    (it.0, it.1) != (sent.0, sent.1) || matches!(it.2.body, Body::Snapshot { .. })
+                });
             }
             if rng.u32(..100) >= loss {
                 cluster.queue.push_front(sent);

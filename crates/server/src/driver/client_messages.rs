@@ -27,7 +27,9 @@ impl Driver {
                 self.on_call(from, cell, namespace, Reader::new(bytes.slice_ref(call)))
             }
             Some((None, [REPLY, reply @ ..])) => self.calls.on_reply(Reader::new(bytes.slice_ref(reply))),
-            Some((namespace, [SCRIPT, text @ ..])) => shared.admin.scripts.on_shared(namespace, text),
+            Some((namespace, [SCRIPT, is_loaded, text @ ..])) => {
+                shared.admin.scripts.on_shared(namespace, text, *is_loaded == 1)
+            }
             Some((None, [ANNOUNCEMENT, ..])) => {
                 if shared.settings.sentinel_socket.is_some() && shared.sentinel.receive(from, &bytes) {
                     shared.mailboxes[0].post(ShardMessage::Announcement);

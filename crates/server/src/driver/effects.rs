@@ -97,10 +97,6 @@ impl Driver {
                 }
                 Action::LayoutLog(from, message) => (Control::LayoutLog(from, message), true),
                 Action::PeerHasNewer(from) => (Control::PeerHasNewer(from), true),
-                Action::Script(text) => {
-                    self.shared.admin.scripts.on_shared(None, &text);
-                    continue;
-                }
                 Action::Policy(from, message) => {
                     self.shared.policy.on_peer(from, Some(message));
                     continue;

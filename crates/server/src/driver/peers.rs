@@ -4,7 +4,6 @@
 
 use super::Driver;
 use crate::{
-    state::clients::pubsub,
     state::queues::{Crossed, Crossing, ShardMessage},
     telemetry::cpu_time,
 };
@@ -15,11 +14,10 @@ use clockwise_core::{
     protocol::message::{Body, BodyRef, LayoutMessage, Message, MessageRef},
     protocol::outbox::Send,
     protocol::request::{Outcome, Rejected},
-    records::{key::Namespace, slot::Slot},
+    records::slot::Slot,
     shard::LinkState,
     time::timekeeper::Judgement,
 };
-use clockwise_wire::limits::PUBSUB_MESSAGE_BYTES;
 
 impl Driver {
     /// Prefetches the record of a key before its lookup, so that the records of a batch are fetched together. No reply
@@ -185,18 +183,10 @@ impl Driver {
         }
     }
 
-    /// Sends a script of a client to the other servers.
-    pub(crate) fn share_script(&mut self, namespace: Option<Namespace>, text: Bytes) {
-        self.shared.admin.scripts.shared(&text);
-        if namespace.is_some() {
-            let message = pubsub::with_namespace(namespace, &[&[pubsub::SCRIPT], &text[..]].concat());
-            if message.len() <= PUBSUB_MESSAGE_BYTES {
-                self.send_pubsub(&self.linked_peers(), self.own_cell(), message.into());
-            }
-        } else if let Some(core) = &mut self.core {
-            core.share_script(text, self.reading.now, &mut self.store, &mut self.outbox);
-            self.flush_later();
-        }
+    /// Sends a message with a client's script to the other servers.
+    pub(crate) fn share_script(&mut self, message: Bytes) {
+        self.shared.admin.scripts.shared(&message);
+        self.send_pubsub(&self.linked_peers(), self.own_cell(), message);
     }
 
     /// The peers to which this shard has its links.

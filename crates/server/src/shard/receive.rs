@@ -116,7 +116,7 @@ fn handle(shard: &ShardThread, message: ShardMessage) {
         ShardMessage::JobDone(done, scan_ns) => driver().on_job_done(*done, scan_ns),
         ShardMessage::Checkpoint(to) => driver().on_checkpoint(to),
         ShardMessage::LayoutLog(sends) => driver().send_layout_messages(sends),
-        ShardMessage::Script(namespace, text) => driver().share_script(namespace, text),
+        ShardMessage::Script(message) => driver().share_script(message),
         ShardMessage::Bus(namespace, request) => driver().ask_bus(namespace, *request),
         ShardMessage::CallReply(to, cell, reply) => driver().send_pubsub(&[to], cell, reply),
         ShardMessage::EndLeases => driver().follow_read_modes(),

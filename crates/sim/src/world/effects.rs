@@ -167,11 +167,7 @@ impl World {
         match action {
             Action::LayoutLog(from, message) => self.layout_message(server, from, message),
             Action::PeerHasNewer(from) => self.peer_has_newer(server, from),
-            Action::DelayBatch
-            | Action::Script(_)
-            | Action::Policy(..)
-            | Action::PubSub(..)
-            | Action::Publish(..) => {}
+            Action::DelayBatch | Action::Policy(..) | Action::PubSub(..) | Action::Publish(..) => {}
             Action::FinishRename(intent) => self.unfinished_renames.push((server, intent)),
             Action::LongSteps(slot) => {
                 let lasts_us = self.servers[server].clock.true_span_us(RESERVATION_MS * 1_000);

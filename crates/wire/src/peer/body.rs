@@ -8,9 +8,7 @@ use super::{
     gossip::Gossip,
     parts::{Boxed, EncodedRecord, Key, LastRecord, List, Rest, Shared, Stamped},
 };
-use crate::limits::{
-    CHANGE_BYTES, COUNT_RANGES, POLICY_MESSAGE_BYTES, PUBSUB_BATCH_BYTES, REPAIR_RECORDS, ROUND_STEPS,
-};
+use crate::limits::{COUNT_RANGES, POLICY_MESSAGE_BYTES, PUBSUB_BATCH_BYTES, REPAIR_RECORDS, ROUND_STEPS};
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
@@ -79,7 +77,6 @@ variants! {
         29 => ListAck { op: OpId, list: Option<KeyList> },
         30 => Prepare { op: OpId, number: u64, watermarks: Watermarks, key: Key },
         32 => Vote { op: OpId, number: u64, vote: Vote },
-        33 => Script(text: Rest<CHANGE_BYTES>),
         34 => Overwrite { op: OpId, change: u128, key: Key, over: EncodedRecord, record: LastRecord },
         36 => DiskFull,
         37 => Stopping,

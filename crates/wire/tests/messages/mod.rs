@@ -181,7 +181,7 @@ fn later_body(rng: &mut Rng, op: OpId, kind: u8) -> Body {
             let answer = RmwAnswer { reply: bytes(rng, 200), receipt: receipt(rng) };
             Body::ForwardAck { op, outcome: Outcome::Changed(answer).into() }
         }
-        33 => Body::Script(bytes(rng, 200)),
+        33 => Body::Snapshot { is_answer: rng.bool(), round: number(rng), content: bytes(rng, 200) },
         34 => Body::Overwrite {
             op,
             key: key(rng),

@@ -492,8 +492,6 @@ pub enum Body {
     Gossip(GossipMessage),
     /// Layout records, and the ballot for the next one. Valid under any layout.
     LayoutLog(LayoutMessage),
-    /// A script that a client has sent, so that it can be named by its digest everywhere. Valid under any layout.
-    Script(Bytes),
     /// A message about the users and settings of the cluster, which the crate `policy` encodes. Valid under any layout.
     Policy(Bytes),
     /// A question or an answer about a [snapshot](crate::requests::snapshot).

@@ -5,12 +5,13 @@
 //! does not know the script asks the others before it answers `NOSCRIPT`.
 //!
 //! Scripts of `SCRIPT LOAD` are cached apart from those of `EVAL`, so that a client that puts its values into the source cannot
-//! evict them. The message between servers has no field for the kind: a loaded script is sent twice, any other script once.
+//! evict them.
 
 use crate::{
     driver::Driver,
     limits::SCRIPTS_BYTES,
     redis::connection::Connection,
+    state::clients::pubsub::{SCRIPT, with_namespace},
     state::{Shared, queues::ShardMessage},
 };
 use bytes::Bytes;
@@ -22,7 +23,7 @@ use clockwise_core::{
     changes::change::{Channel, Conditions, Entry, Unavailable, View},
     records::key::Namespace,
 };
-use clockwise_wire::{error::WireError, resp::Reply};
+use clockwise_wire::{error::WireError, limits::PUBSUB_MESSAGE_BYTES, resp::Reply};
 use std::sync::atomic::Ordering::Relaxed;
 
 /// What a script sees at its client's server: subscriptions, but no keys.
@@ -103,7 +104,8 @@ impl<'a> ScriptRunner<'a> {
         self.client.has_atomic_messages.update(|it| it || self.namespace().is_none() && may_publish(&script));
         if has_text {
             match self.shared.admin.scripts.check(self.namespace(), &script.text) {
-                Ok(is_new) => self.share_with_others(&script.text, usize::from(is_new)),
+                Ok(true) => self.share_with_others(&script.text, false),
+                Ok(false) => {}
                 Err(error) => return Command::Reply(Reply::Error(error.into())),
             }
         }
@@ -169,16 +171,14 @@ impl<'a> ScriptRunner<'a> {
         clockwise_script::run(script, &state, &KeylessView(self.driver)).ok().map(|(result, _)| result)
     }
 
-    /// Sends a script to the other servers this many times.
-    fn share_with_others(&self, text: &[u8], times: usize) {
-        let scripts = &self.shared.admin.scripts;
+    /// Sends a script to the other servers.
+    fn share_with_others(&self, text: &[u8], is_loaded: bool) {
+        let message = with_namespace(self.namespace(), &[&[SCRIPT, is_loaded.into()], text].concat());
+        let (sharing, bytes) = (&self.shared.admin.scripts.sharing, message.len());
         // Over the limit the script is not shared: a client sends the source again to a server that does not know it.
-        let fits = scripts.sharing.load(Relaxed) + times * text.len() <= SCRIPTS_BYTES;
-        if times > 0 && fits {
-            scripts.sharing.fetch_add(times * text.len(), Relaxed);
-            for text in std::iter::repeat_n(Bytes::copy_from_slice(text), times) {
-                self.shared.mailboxes[0].post(ShardMessage::Script(self.namespace(), text));
-            }
+        if bytes <= PUBSUB_MESSAGE_BYTES && sharing.load(Relaxed) + bytes <= SCRIPTS_BYTES {
+            sharing.fetch_add(bytes, Relaxed);
+            self.shared.mailboxes[0].post(ShardMessage::Script(message.into()));
         }
     }
 
@@ -189,7 +189,7 @@ impl<'a> ScriptRunner<'a> {
         let digest = clockwise_script::digest(text);
         self.shared.admin.scripts.load(self.namespace(), &digest, text);
         // Shared even if this server knows the script: another server may have restarted and answered `NOSCRIPT`.
-        self.share_with_others(text, 2);
+        self.share_with_others(text, true);
         Ok(digest)
     }
 

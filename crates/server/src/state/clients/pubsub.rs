@@ -34,7 +34,7 @@ pub(crate) const QUESTION: u8 = 1;
 pub(crate) const ANSWER: u8 = 2;
 /// The id and the slot of a namespace follow, and then a frame, a question or a script of that namespace.
 const NAMESPACE: u8 = 3;
-/// The source of a script follows.
+/// A script follows: whether `SCRIPT LOAD` has sent it, and its source.
 pub(crate) const SCRIPT: u8 = 4;
 /// What a Sentinel tells the others.
 pub(crate) const ANNOUNCEMENT: u8 = 5;

@@ -261,18 +261,18 @@ impl Scripts {
         }
     }
 
-    /// Notes that a script no longer waits to be sent to the other servers.
-    pub(crate) fn shared(&self, text: &Bytes) {
-        self.sharing.fetch_sub(text.len(), Relaxed);
+    /// Notes that a message with a script no longer waits to be sent to the other servers.
+    pub(crate) fn shared(&self, message: &Bytes) {
+        self.sharing.fetch_sub(message.len(), Relaxed);
     }
 
-    /// Keeps a script that another server has sent. A script that is already known is kept as if by `SCRIPT LOAD`.
-    pub(crate) fn on_shared(&self, namespace: Option<Namespace>, text: &[u8]) {
+    /// Keeps a script that another server has sent.
+    pub(crate) fn on_shared(&self, namespace: Option<Namespace>, text: &[u8], is_loaded: bool) {
         let digest = clockwise_script::digest(text);
-        self.change(namespace, |known| {
-            if known.flushed_at.is_none_or(|at| at.elapsed() > LATE_SHARE) && !known.keep(&digest, text) {
-                known.load(&digest, text);
-            }
+        self.change(namespace, |known| match known.flushed_at {
+            Some(at) if at.elapsed() <= LATE_SHARE => {}
+            _ if is_loaded => known.load(&digest, text),
+            _ => _ = known.keep(&digest, text),
         });
     }
 }
@@ -320,17 +320,17 @@ mod tests {
         let scripts = Scripts::default();
         let has =
             |text: &str| scripts.find(None, clockwise_script::digest(text.as_bytes()).as_bytes()).is_some();
-        for text in ["return 0", "return 'used'", "return 'loaded'", "return 'loaded'"] {
-            scripts.on_shared(None, text.as_bytes());
+        for text in ["return 0", "return 0", "return 'used'", "return 'loaded'"] {
+            scripts.on_shared(None, text.as_bytes(), text == "return 'loaded'");
         }
         let first = scripts.find(None, b"06D3D9B2060DD51343D5F19F0E531F15C507E3D1");
         assert_eq!(first, Some(Bytes::from_static(b"return 0")));
         for number in 1..=SCRIPTS {
-            scripts.on_shared(None, format!("return {number}").as_bytes());
+            scripts.on_shared(None, format!("return {number}").as_bytes(), false);
             assert!(has("return 'used'"));
         }
         assert_eq!((has("return 0"), scripts.known.lock()[&None].evaluated.by_use.len()), (false, SCRIPTS));
-        scripts.on_shared(None, &vec![b' '; SCRIPTS_BYTES]);
+        scripts.on_shared(None, &vec![b' '; SCRIPTS_BYTES], false);
         assert_eq!(scripts.known.lock()[&None].evaluated.by_use.len(), 1);
         assert!(has("return 'loaded'"));
     }

@@ -105,8 +105,8 @@ pub(crate) enum ShardMessage {
     Ready(Epoch),
     /// Messages of the layout log, to be sent to other servers.
     LayoutLog(Vec<(MemberNumber, LayoutMessage)>),
-    /// A client has sent a new script, which the other servers should know.
-    Script(Option<Namespace>, Bytes),
+    /// A message with a client's new script, to be sent to the other servers.
+    Script(Bytes),
     /// Published messages for the subscribers of this shard.
     Published(Arc<MessageBatch>),
     /// All shards have delivered these messages of this shard's clients.
