@@ -7,7 +7,8 @@ use std::fmt;
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 /// Why an operation failed.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("{message}")]
 pub struct Error {
     /// What the caller can do about it.
     pub kind: ErrorKind,
@@ -64,14 +65,6 @@ impl Error {
         Error { message: format!("{context}: {}", self.message), ..self }
     }
 }
-
-impl fmt::Display for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.message)
-    }
-}
-
-impl std::error::Error for Error {}
 
 /// Makes an [`Error`] of a kind, with a message as for `format!`.
 #[macro_export]

@@ -1,19 +1,22 @@
 //! The errors of this crate, distinguished by what the caller should do. They are returned, and the caller logs them.
 
-use std::{fmt, io};
+use std::io;
 
 /// A meta record could not be read.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum MetaError {
     /// The record exists but is damaged: its version, length or checksum is wrong.
+    #[error("the record is damaged")]
     Damaged,
     /// The disk returned an error.
-    Io(io::Error),
+    #[error("the record cannot be read: {0}")]
+    Io(#[from] io::Error),
 }
 
 /// The commit log could not do what it was asked to. Unless the error says that the log waits for space, the log stays failed,
 /// and nothing may be acknowledged that was not reported as synced.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the commit log {} while {doing}: {kind}", if *.waits { "waits for the disk" } else { "failed for good" })]
 pub struct LogError {
     /// What was being done.
     pub doing: &'static str,
@@ -32,16 +35,19 @@ pub fn is_full_or_read_only(kind: io::ErrorKind) -> bool {
 }
 
 /// A data folder could not be opened.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     /// The options contradict each other, or exceed a limit.
+    #[error("storage options: {0}")]
     Options(&'static str),
     /// A file that the server cannot run without is damaged. Restore it, or empty the folder and let the other replicas rebuild it.
+    #[error("{path} is damaged and nothing can be served without it")]
     Damaged {
         /// Its path inside the folder.
         path: String,
     },
     /// The folder was written by a version of the program whose format this one does not read.
+    #[error("{path} has format version {version}, which this version of the program does not read")]
     Unsupported {
         /// The file with the unsupported version.
         path: String,
@@ -49,19 +55,8 @@ pub enum OpenError {
         version: u8,
     },
     /// The disk returned an error.
-    Io(io::Error),
-}
-
-impl From<io::Error> for MetaError {
-    fn from(error: io::Error) -> MetaError {
-        MetaError::Io(error)
-    }
-}
-
-impl From<io::Error> for OpenError {
-    fn from(error: io::Error) -> OpenError {
-        OpenError::Io(error)
-    }
+    #[error("the data folder cannot be opened: {0}")]
+    Io(#[from] io::Error),
 }
 
 impl LogError {
@@ -75,41 +70,3 @@ impl LogError {
         move |error| LogError { doing, kind: error.kind(), waits: is_full_or_read_only(error.kind()) }
     }
 }
-
-impl fmt::Display for MetaError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            MetaError::Damaged => f.write_str("the record is damaged"),
-            MetaError::Io(error) => write!(f, "the record cannot be read: {error}"),
-        }
-    }
-}
-
-impl fmt::Display for LogError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let failed = if self.waits { "waits for the disk" } else { "failed for good" };
-        write!(f, "the commit log {failed} while {}: {}", self.doing, self.kind)
-    }
-}
-
-impl fmt::Display for OpenError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            OpenError::Options(what) => write!(f, "storage options: {what}"),
-            OpenError::Damaged { path } => {
-                write!(f, "{path} is damaged and nothing can be served without it")
-            }
-            OpenError::Unsupported { path, version } => {
-                write!(
-                    f,
-                    "{path} has format version {version}, which this version of the program does not read"
-                )
-            }
-            OpenError::Io(error) => write!(f, "the data folder cannot be opened: {error}"),
-        }
-    }
-}
-
-impl std::error::Error for MetaError {}
-impl std::error::Error for LogError {}
-impl std::error::Error for OpenError {}

@@ -10,7 +10,7 @@ use rustls::{
         CertificateDer, ServerName, SignatureVerificationAlgorithm, SubjectPublicKeyInfoDer, UnixTime,
     },
 };
-use std::{fmt, io, str::FromStr, sync::Arc};
+use std::{io, str::FromStr, sync::Arc};
 
 /// The SHA-256 of a certificate.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -64,16 +64,9 @@ pub struct ForeignTrust {
 }
 
 /// A failure of TLS in words, with its remedy.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
 pub(crate) struct TlsAdvice(String);
-
-impl fmt::Display for TlsAdvice {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for TlsAdvice {}
 
 fn advice(text: String) -> Error {
     Error::Other(OtherError(Arc::new(TlsAdvice(text))))

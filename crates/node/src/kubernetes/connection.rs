@@ -25,7 +25,8 @@ const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Why a request has failed.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{message}")]
 pub(super) struct ApiError {
     /// The HTTP status, if the API server has answered.
     pub(super) status: Option<u16>,
@@ -37,14 +38,6 @@ impl From<String> for ApiError {
         ApiError { status: None, message }
     }
 }
-
-impl std::fmt::Display for ApiError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.message)
-    }
-}
-
-impl std::error::Error for ApiError {}
 
 pub(super) struct Connection {
     agent: Agent,

@@ -23,7 +23,7 @@ use clockwise_store::{OpenError, Opened, Options, RecoveryReport};
 use clockwise_wire::namespace::ReadMode;
 use socket2::{Domain, Protocol, Socket, Type};
 use std::{
-    fmt, io,
+    io,
     net::{SocketAddr, TcpListener},
     sync::Arc,
     thread::{self, JoinHandle},
@@ -31,9 +31,10 @@ use std::{
 };
 
 /// Why a server does not start.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// A socket cannot be bound.
+    #[error("cannot listen on {address} ({name}): {error}")]
     Bind {
         /// The name of the socket, such as `peer`.
         name: &'static str,
@@ -43,24 +44,12 @@ pub enum StartError {
         error: io::Error,
     },
     /// The data cannot be opened.
+    #[error("{0}")]
     Open(OpenError),
     /// A thread cannot be started, or the machine has no randomness.
+    #[error("cannot start: {0}")]
     Machine(io::Error),
 }
-
-impl fmt::Display for StartError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            StartError::Bind { name, address, error } => {
-                write!(f, "cannot listen on {address} ({name}): {error}")
-            }
-            StartError::Open(error) => write!(f, "{error}"),
-            StartError::Machine(error) => write!(f, "cannot start: {error}"),
-        }
-    }
-}
-
-impl std::error::Error for StartError {}
 
 /// See [`Server::start`].
 #[derive(Debug)]
