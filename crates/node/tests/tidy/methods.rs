@@ -10,12 +10,12 @@ use std::collections::BTreeMap;
 const METHODS_MAX: usize = 100;
 /// The types that have more, each with its crate. Their counts may only fall: lower a number when you can, and never raise one.
 const LARGEST: [(&str, &str, usize); 6] = [
-    ("core", "Context", 238),
+    ("core", "Context", 237),
     ("core", "Coordinator", 154),
     ("server", "Driver", 123),
     ("server", "Handler", 107),
     ("sim", "World", 127),
-    ("store", "Engine", 146),
+    ("store", "Engine", 143),
 ];
 
 /// Finds types with more methods than they may have.
