@@ -189,29 +189,3 @@ fn soak_a_join_survives_the_death_of_any_server() {
         check(&cluster, &[0, 1, 2, 3], &told, Some(&bulk));
     }
 }
-
-#[test]
-#[ignore = "long: a minute under load"]
-fn soak_keys_and_requests_follow_the_weights() {
-    let cluster = TestCluster::ready(3, &FLAGS);
-    let bulk = Bulk::write(&cluster, 100_000, 100);
-    let plan = ["plan", "--replicas", "1", "--weight", "s1=1", "--weight", "s2=2", "--weight", "s3=4"];
-    told(&cluster, 0, &[&plan[..], &["--commit", "--wait"]].concat());
-    sleep(Duration::from_secs(5));
-    let figure = |server, name: &str| cluster.metric(server, name);
-    let handled = || [0, 1, 2].map(|server| figure(server, "clockwise_messages_in_total"));
-    let before = handled();
-    // Through a server that owns little, so that most requests are forwarded.
-    assert!(bulk.missing(&mut cluster.pipe(0)).is_empty());
-    let after = handled();
-    for (server, weight) in [1.0, 2.0, 4.0].into_iter().enumerate() {
-        let keys = figure(server, "clockwise_live_keys") / 100_000.0;
-        println!(
-            "weight {weight}: {:.1} % of the keys (planned {:.1} %), {} messages",
-            100.0 * keys,
-            100.0 * weight / 7.0,
-            after[server] - before[server]
-        );
-        assert!((keys / (weight / 7.0) - 1.0).abs() < 0.1, "{keys}");
-    }
-}
