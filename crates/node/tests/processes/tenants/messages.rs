@@ -81,15 +81,18 @@ fn an_orderly_stop_has_no_gap_and_a_killed_sequencer_disconnects_subscribers() {
         let failing = (proposer(&cluster) + offset) % 4;
         let mut subscribers = [1, 3].map(|step| subscribe(&cluster, (failing + step) % 4, "SUBSCRIBE c"));
         let mut publisher = namespace_client(cluster.plain((failing + 2) % 4), "app");
-        let publishing =
-            thread::spawn(move || (0..600).all(|_| matches!(publisher.say(NUMBERED), Reply::Integer(_))));
+        let mut publish =
+            move |count| (0..count).all(|_| matches!(publisher.say(NUMBERED), Reply::Integer(_)));
+        // The last message follows the failure, however fast the others are.
+        let (has_failed, failure) = std::sync::mpsc::channel();
+        let publishing = thread::spawn(move || publish(599) && failure.recv().is_ok() && publish(1));
         let mut received = subscribers.each_mut().map(|it| receive(it, 20));
         if is_killed {
             cluster.kill(failing)
         } else {
             cluster.stop(failing)
         }
-        assert!(publishing.join().unwrap());
+        assert!(has_failed.send(()).is_ok() && publishing.join().unwrap());
         for (received, subscriber) in received.iter_mut().zip(&mut subscribers) {
             received.extend(receive(subscriber, 580));
             // A proposer that is replaced can learn of its last decision after the next one has published.
