@@ -246,6 +246,34 @@ fn timed_a_change_can_be_paused_and_given_up() {
     );
 }
 
+/// The members have met the new server by then, so they take a folder without a layout for a lost one, and do not invite it again.
+#[test]
+#[ignore = "long: runs servers for some seconds"]
+fn a_new_server_that_dies_before_it_has_entered_its_first_layout_still_joins() {
+    let mut cluster = TestCluster::ready(3, &FLAGS);
+    fill(&cluster);
+    let new = start_new(&mut cluster, &[]);
+    let [identity, layout] = ["identity", "layout"].map(|record| cluster.data(3).join(record));
+    let before_the_invitation = std::fs::read(&identity).unwrap();
+    done(&cluster, 0, &["pause"]);
+    done(&cluster, 0, &["plan", "--add", &new, "--commit"]);
+    wait_until("the new server has entered the layout", || cluster.log(3).contains("layout installed"));
+    cluster.wait_until_all_meet();
+    cluster.kill(3);
+    // Entering a layout writes these two records.
+    std::fs::write(&identity, before_the_invitation).unwrap();
+    std::fs::remove_file(layout).unwrap();
+    cluster.start(3, &[]);
+    cluster.wait_until_it_answers(3);
+    wait_until("the new server is a member again", || {
+        let status = told(&cluster, 0, &["status"]);
+        !status["reasons"].to_string().contains("has not heard")
+    });
+    done(&cluster, 0, &["resume"]);
+    eventually("the join is complete", Duration::from_secs(120), || epoch(&cluster, 0) == 4);
+    assert_eq!(cluster.operate(3, "verify").code, Some(0));
+}
+
 #[test]
 #[ignore = "long: runs servers for some seconds"]
 fn of_two_operators_one_is_told_to_plan_again() {

@@ -219,6 +219,14 @@ impl Folder {
         meta::load(&*self.disk, &layout_record(epoch)).ok().flatten()
     }
 
+    /// For a folder without a layout: the record with which a cluster has invited an earlier process.
+    pub(crate) fn invitation(&self) -> io::Result<Option<Bytes>> {
+        let names = self.disk.list("")?;
+        let epochs = names.iter().filter_map(|name| name.strip_prefix(LAYOUT_RECORDS)?.parse().ok());
+        // The first layout is installed, and `init` repeats that.
+        Ok(epochs.max().filter(|epoch| *epoch > 1).and_then(|epoch| self.layout_record(Epoch(epoch))))
+    }
+
     /// The record that the server works under, and a later one that an earlier process may have begun to work under.
     pub(crate) fn records(&self) -> Vec<Arc<LayoutRecord>> {
         let Some(record) = &self.record else { return Vec::new() };

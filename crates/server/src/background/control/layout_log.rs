@@ -66,7 +66,10 @@ impl LayoutLogHost {
     /// has stored but not entered on all shards.
     pub(super) fn start(&mut self, folder: &mut Folder) -> io::Result<()> {
         self.begin(folder);
-        let Some(newest) = self.chain.as_ref().map(|chain| Arc::clone(chain.newest())) else { return Ok(()) };
+        let Some(newest) = self.chain.as_ref().map(|chain| Arc::clone(chain.newest())) else {
+            // The members invite no server that they have met.
+            return folder.invitation()?.map_or(Ok(()), |record| self.join(record, folder));
+        };
         self.shared.layouts.note_entered(newest.epoch());
         if folder.layout_record(newest.epoch()).is_none() {
             // Folders of the first release have only the layout itself. Other servers may ask for its record.
