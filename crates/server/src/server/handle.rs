@@ -23,7 +23,7 @@ use tokio::sync::oneshot;
 const INSTALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A running server. Cloning is cheap. Dropping handles does not stop the server.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct ServerHandle {
     pub(super) shared: Arc<Shared>,
     pub(super) http_memory: HttpMemory,

@@ -43,7 +43,6 @@ use clockwise_core::{
 };
 use clockwise_store::Options;
 use std::{
-    fmt,
     os::fd::RawFd,
     sync::{
         Arc,
@@ -105,12 +104,6 @@ pub(crate) struct Shared {
     maps: AtomicU64,
     /// What gossip knows about the members, at most a second old.
     pub(crate) membership: Published<Arc<MembershipView>>,
-}
-
-impl fmt::Debug for Shared {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Shared").field("node", &self.node).finish_non_exhaustive()
-    }
 }
 
 impl Shared {

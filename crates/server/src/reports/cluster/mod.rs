@@ -35,7 +35,7 @@ use clockwise_core::records::key::Namespace;
 use clockwise_policy::{Role, User};
 use clockwise_wire::resp::Reply;
 use serde_json::{Value, json};
-use std::{fmt, sync::Arc};
+use std::sync::Arc;
 use surveyor::Surveyor;
 use tokio::sync::{Mutex, Semaphore};
 
@@ -45,12 +45,6 @@ pub struct Reports {
     /// Locked during a survey, so that further viewers wait for its result.
     surveyor: Mutex<Surveyor>,
     listings: Arc<Semaphore>,
-}
-
-impl fmt::Debug for Reports {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Reports").finish_non_exhaustive()
-    }
 }
 
 impl Reports {

@@ -34,7 +34,7 @@ use std::{sync::Arc, thread};
 use tokio::sync::OwnedSemaphorePermit;
 
 /// Makes reports on a running server. A report does not begin if the server is in no cluster, stops, or makes as many as it may.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct KeyReports(Arc<Shared>);
 
 impl KeyReports {
