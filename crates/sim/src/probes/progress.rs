@@ -14,7 +14,7 @@ use crate::{
 use bytes::Bytes;
 use clockwise_commands::Change;
 use clockwise_core::{
-    limits::{DEFAULT_TIMEOUT_MS, DOWN_AFTER_MS, LARGE_EXTENSION_MS, LISTS_SERVED},
+    limits::{DEFAULT_TIMEOUT_MS, DOWN_AFTER_MS, LARGE_EXTENSION_MS, LIST_KEYS, LISTS_SERVED},
     protocol::request::{Level, Op, Outcome, Request},
     records::{key::Namespace, slot::Slot},
 };
@@ -72,10 +72,11 @@ struct Prober {
 }
 
 impl Prober {
-    /// How long the chore may take. Two tiny limits make a listing slower without stopping it: the listings of a round take turns
-    /// for an owner's few lists, and `DBSIZE` lists a whole namespace whose sums were too many to store.
+    /// How long the chore may take. Three tiny limits make a listing slower without stopping it: the listings of a round take turns
+    /// for an owner's few lists, `DBSIZE` lists a whole namespace whose sums were too many to store, and short lists need many pages.
     fn bound_us(&self) -> u64 {
-        let are_real = LISTS_SERVED.get() == LISTS_SERVED.real && SLOT_SUMS.get() == SLOT_SUMS.real;
+        let are_real = [LISTS_SERVED, LIST_KEYS].iter().all(|it| it.get() == it.real)
+            && SLOT_SUMS.get() == SLOT_SUMS.real;
         if are_real || !self.chores.last().is_some_and(Chore::is_listing) {
             return BOUND_US;
         }
