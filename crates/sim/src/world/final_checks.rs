@@ -155,6 +155,7 @@ impl World {
         for (number, answer) in self.collect(&others.keys().copied().collect()) {
             answers.entry(others[&number]).or_default().push(answer);
         }
+        explain_again(self, &mut answers);
         for key in keys {
             let answers = answers.remove(&key).unwrap_or_default();
             let mut last = self.last_of(key, reads.remove(&key), answers);
@@ -385,6 +386,23 @@ impl World {
             }
         }
         last
+    }
+}
+
+/// Asks once more where an owner has not said what it holds, because a link may still go down after the healing.
+fn explain_again(world: &mut World, answers: &mut BTreeMap<usize, Vec<ClientAnswer>>) {
+    const RECONNECT_US: u64 = 500_000;
+    let lacks_owner = |answer: &ClientAnswer| match answer {
+        ClientAnswer::Explained(copies) => copies.iter().any(|(_, record)| record.is_none()),
+        _ => false,
+    };
+    let unheard = Vec::from_iter(answers.iter_mut().filter(|(_, answers)| answers.iter().any(lacks_owner)));
+    if !unheard.is_empty() {
+        world.run_for(RECONNECT_US);
+    }
+    for (key, answers) in unheard {
+        let asked = world.ask_any(*key, Op::Explain, Level { need: Need::All, strict: true });
+        answers.extend(world.collect(&[asked].into()).into_values());
     }
 }
 
