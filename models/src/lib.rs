@@ -7,6 +7,7 @@
 
 #![forbid(unsafe_code)]
 
+mod breadth_first;
 pub mod bug;
 pub mod catalog;
 mod check;

@@ -1,11 +1,11 @@
-//! Explores all states of a scope, breadth first, so that a counterexample is a shortest one.
+//! Explores all states of a scope.
 
 use std::fmt;
 
 use super::scope::Scope;
 use super::state::{State, Step, Successors, Violation};
 use super::{batches, checks, faults};
-use crate::hashing::{Fingerprints, hash};
+use crate::breadth_first::search;
 
 /// What a search has covered. It shows that a scope does not pass because nothing happens in it.
 #[derive(Default, Debug)]
@@ -51,33 +51,16 @@ fn add_successors(state: &State, scope: &Scope, found: &mut Vec<(Step, State)>) 
 
 /// Checks all states of a scope.
 pub fn explore(scope: &Scope) -> Result<Coverage, Counterexample> {
-    // Each state with the index of the one before it.
-    let (mut states, mut seen) = (vec![(State::default(), 0)], Fingerprints::default());
-    let (mut coverage, mut found) = (Coverage::default(), Vec::new());
+    let mut coverage = Coverage::default();
     let all_writes = (0..scope.origins.len()).fold(0, |all, batch| all | scope.writes(batch, 0));
-    while let Some(&(state, _)) = states.get(coverage.states) {
-        let at = coverage.states;
-        if let Some(violation) = state.violation(scope) {
-            return Err(Counterexample { violation, steps: steps_to(at, &states, scope) });
-        }
+    let check = |state: &State| {
         let is_confirmed = state.owners[0].check.is_some_and(|it| it.is_confirmed);
         coverage.states += 1;
         coverage.with_lease += usize::from(state.owners.iter().any(|it| it.has_lease()));
         coverage.confirmed_at_end += usize::from(is_confirmed && state.owners[0].has(all_writes));
-        add_successors(&state, scope, &mut found);
-        states
-            .extend(found.drain(..).filter(|(_, next)| seen.insert(hash(next))).map(|(_, next)| (next, at)));
-    }
+        state.violation(scope)
+    };
+    search(State::default(), |state, found| add_successors(state, scope, found), check)
+        .map_err(|(violation, steps)| Counterexample { violation, steps })?;
     Ok(coverage)
-}
-
-fn steps_to(mut at: usize, states: &[(State, usize)], scope: &Scope) -> Vec<Step> {
-    let (mut steps, mut found) = (Vec::new(), Vec::new());
-    while at > 0 {
-        let (state, parent) = states[at];
-        add_successors(&states[parent].0, scope, &mut found);
-        steps.insert(0, found.drain(..).find(|(_, next)| *next == state).expect("a parent has its child").0);
-        at = parent;
-    }
-    steps
 }
