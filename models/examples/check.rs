@@ -4,11 +4,11 @@ use std::process::ExitCode;
 use std::time::Instant;
 
 use clockwise_models::catalog::{long_scopes, random_batches, random_chains, small_scopes};
-use clockwise_models::lease;
 use clockwise_models::scope::Scope;
 use clockwise_models::search::{Coverage, explore, walk};
+use clockwise_models::{lease, offer};
 
-const USAGE: &str = "usage: check scopes [PART_OF_NAME] | check walks batches|chains COUNT FIRST_SEED | check leases [PART_OF_NAME]";
+const USAGE: &str = "usage: check scopes [PART_OF_NAME] | check walks batches|chains COUNT FIRST_SEED | check leases|offers [PART_OF_NAME]";
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
@@ -19,6 +19,8 @@ fn main() -> ExitCode {
         ["walks", "chains", count, seed] => walks(random_chains, count, seed),
         ["leases"] => leases(""),
         ["leases", filter] => leases(filter),
+        ["offers"] => offers(""),
+        ["offers", filter] => offers(filter),
         _ => Err(USAGE.into()),
     };
     if let Err(message) = result {
@@ -28,13 +30,17 @@ fn main() -> ExitCode {
     ExitCode::SUCCESS
 }
 
-fn scopes(filter: &str) -> Result<(), String> {
-    let mut scopes = [small_scopes(), long_scopes()].concat();
-    scopes.retain(|(name, _)| name.contains(filter));
+/// The scopes with `filter` in their name.
+fn chosen<S>(lists: [Vec<(&'static str, S)>; 2], filter: &str) -> Result<Vec<(&'static str, S)>, String> {
+    let scopes = Vec::from_iter(lists.into_iter().flatten().filter(|(name, _)| name.contains(filter)));
     if scopes.is_empty() {
         return Err(format!("no scope has {filter:?} in its name"));
     }
-    for (name, scope) in scopes {
+    Ok(scopes)
+}
+
+fn scopes(filter: &str) -> Result<(), String> {
+    for (name, scope) in chosen([small_scopes(), long_scopes()], filter)? {
         let began = Instant::now();
         let coverage = explore(&scope).map_err(|found| format!("{name}: {found}"))?;
         println!("{name}: {coverage:?} in {:.1?}", began.elapsed());
@@ -43,16 +49,23 @@ fn scopes(filter: &str) -> Result<(), String> {
 }
 
 fn leases(filter: &str) -> Result<(), String> {
-    let mut scopes = [lease::catalog::small_scopes(), lease::catalog::long_scopes()].concat();
-    scopes.retain(|(name, _)| name.contains(filter));
-    if scopes.is_empty() {
-        return Err(format!("no scope has {filter:?} in its name"));
-    }
-    for (name, scope) in scopes {
+    for (name, scope) in chosen([lease::catalog::small_scopes(), lease::catalog::long_scopes()], filter)? {
         let began = Instant::now();
         let coverage = lease::explore(&scope).map_err(|found| format!("{name}: {found}"))?;
         println!("{name}: {coverage:?} in {:.1?}", began.elapsed());
         if coverage.confirmed_at_end == 0 || scope.leases && coverage.with_lease == 0 {
+            return Err(format!("{name}: the scope checks nothing"));
+        }
+    }
+    Ok(())
+}
+
+fn offers(filter: &str) -> Result<(), String> {
+    for (name, scope) in chosen([offer::catalog::small_scopes(), offer::catalog::long_scopes()], filter)? {
+        let began = Instant::now();
+        let coverage = offer::explore(&scope).map_err(|found| format!("{name}: {found}"))?;
+        println!("{name}: {coverage:?} in {:.1?}", began.elapsed());
+        if coverage.answered_sets == 0 {
             return Err(format!("{name}: the scope checks nothing"));
         }
     }

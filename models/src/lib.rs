@@ -3,7 +3,7 @@
 //! A [`scope::Scope`] names a few operations and faults. A [`search`] interleaves their [`step::Step`]s, and
 //! checks in each state that every majority can finish alone, with a strictly serializable result.
 //!
-//! [`lease`] is a separate, more abstract model of slot checks (R114) and leases.
+//! [`lease`] is a separate, more abstract model of slot checks (R114) and leases, and [`offer`] one of linearizable `SET`s.
 
 #![forbid(unsafe_code)]
 
@@ -13,6 +13,7 @@ pub mod catalog;
 mod check;
 mod hashing;
 pub mod lease;
+pub mod offer;
 pub mod operation;
 mod protocol;
 pub mod scope;

@@ -1,7 +1,7 @@
 //! Small sets of keys, owners or operations.
 
 /// A set of indices below 8.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Set(u8);
 
 impl Set {
@@ -32,6 +32,14 @@ impl Set {
 
     pub fn overlaps(self, other: Set) -> bool {
         self.0 & other.0 != 0
+    }
+
+    pub fn union(self, other: Set) -> Set {
+        Set(self.0 | other.0)
+    }
+
+    pub fn intersection(self, other: Set) -> Set {
+        Set(self.0 & other.0)
     }
 
     pub fn len(self) -> usize {

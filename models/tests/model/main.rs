@@ -4,6 +4,7 @@ mod broken_batches;
 mod broken_chains;
 mod intact;
 mod leases;
+mod offers;
 
 use clockwise_models::bug::Bug;
 use clockwise_models::scope::Scope;
