@@ -42,9 +42,27 @@ bugs! {
     LastWriteWins,
     /// R14: a causal write's context is ignored, as if the write were blind.
     ContextIgnored,
-    /// R40: a plain write has no second round, although a replica has reported a later plain write.
-    NoSecondRound,
-    /// A strict plain write is minted without first reading the key's mark from a majority. See `docs/internals/quorums.md`.
+    /// R40: an owner stores an offer that it declines, so that the write exists with two times.
+    DeclinedOfferStored,
+    /// R40: a coordinator stores its write before an owner has accepted the offer.
+    OfferStoredFirst,
+    /// R40: a write is minted again as soon as one owner has declined it.
+    MintedAgainAfterOneRefusal,
+    /// R40: an offer without an acceptance is stored at its deadline.
+    OfferStoredAtDeadline,
+    /// R40: a write is compared only with records, and not with open proposals.
+    OfferIgnoresProposal,
+    /// R40: an offer is sent twice, and an owner that has the write declines it.
+    KnownOfferDeclined,
+    /// R40: the counter of an abandoned offer is used again.
+    OfferedDotReused,
+    /// R41: a write whose offer was declined is minted again behind the later writes of its key.
+    DeclinedWriteGoesLast,
+    /// R40: a strict write goes on unchecked if the owners are slow, as a sloppy one does.
+    StrictCheckWaived,
+    /// R11: a strict read counts a copy that is not synced.
+    UnsyncedCopyCounts,
+    /// R40: a plain write is stored without an offer or a read phase.
     MarkNotAsked,
     /// R11: a strict read is answered before its read repair is acknowledged.
     ReadRepairNotAwaited,
@@ -180,8 +198,6 @@ bugs! {
     ForwardsOvertake,
     /// R41: a forwarded write is applied although its sender has stopped waiting.
     LateForwardsApplied,
-    /// R40: a plain write has a second round although a read-modify-write may have been computed from the first.
-    SecondRoundUnchecked,
     /// R45: two owners may give the same timestamp to their writes of a key.
     TimesShared,
     /// R38: `DEL` is a plain write, minted by whichever server receives it.
@@ -390,14 +406,13 @@ impl Bug {
     }
 
     /// Bugs in versions, quorums, hints, repair and the fast path. Most are caught by random runs, the rest by scripted tests.
-    pub const ALL: [Bug; 36] = [
+    pub const ALL: [Bug; 35] = [
         Bug::AckBeforeSync,
         Bug::AckAtWMinusOne,
         Bug::CounterReset,
         Bug::IncarnationNotDurable,
         Bug::LastWriteWins,
         Bug::ContextIgnored,
-        Bug::NoSecondRound,
         Bug::MarkNotAsked,
         Bug::ReadRepairNotAwaited,
         Bug::StaleEpochAccepted,
@@ -448,13 +463,32 @@ impl Bug {
         Bug::LostDiskWaitsOnce,
     ];
 
+    /// The mistakes that would make offers lose linearizability.
+    pub const OF_OFFERS: [Bug; 10] = [
+        Bug::DeclinedOfferStored,
+        Bug::OfferStoredFirst,
+        Bug::MintedAgainAfterOneRefusal,
+        Bug::OfferStoredAtDeadline,
+        Bug::OfferIgnoresProposal,
+        Bug::KnownOfferDeclined,
+        Bug::OfferedDotReused,
+        Bug::DeclinedWriteGoesLast,
+        Bug::StrictCheckWaived,
+        Bug::UnsyncedCopyCounts,
+    ];
+
+    /// Whether the bug changes how an offer is made. Only the slow path has such bugs.
+    #[inline(always)]
+    pub(crate) fn spoils_offers(self) -> bool {
+        self.is(Bug::OfferStoredFirst) || self.is(Bug::KnownOfferDeclined) || self.is(Bug::MarkNotAsked)
+    }
+
     /// Bugs that break the guarantees of the sloppy level. `core/tests/coordinator/defaults` catches each step by step.
-    pub const OF_DEFAULTS: [Bug; 15] = [
+    pub const OF_DEFAULTS: [Bug; 14] = [
         Bug::TimesShared,
         Bug::LateChangesAnswered,
         Bug::ForwardsOvertake,
         Bug::LateForwardsApplied,
-        Bug::SecondRoundUnchecked,
         Bug::DeleteAnywhere,
         Bug::DecidedValueDeletedPlainly,
         Bug::AllPromisesForgotten,

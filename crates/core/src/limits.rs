@@ -351,10 +351,6 @@ pub const UNCLEAR_TRIES: u8 = 16;
 pub const LAST_START_MS: u64 = 500;
 /// A forwarded write's deadline is this much earlier at the receiver, in milliseconds, so that a rejection gets back in time.
 pub const ANSWER_MS: u64 = 100;
-/// A plain write that one owner finds beaten waits this long for the other owners, in milliseconds.
-pub const CONTESTED_MS: u64 = 20;
-/// Recent plain writes whose fate a shard remembers at least. It remembers at most twice as many.
-pub const OBSERVED_WRITES: Knob = knob!(OBSERVED_WRITES, 32_768, 2..=32);
 /// A full disk still accepts writes of other servers for this long, in milliseconds: their next ping tells them that it is full.
 pub const FULL_GRACE_MS: u64 = 2 * PING_MS;
 /// Retry tokens that a key remembers at least.

@@ -23,7 +23,6 @@ pub fn profile_against(bug: Bug) -> Profile {
         Bug::IncarnationNotDurable => Profile::Crash,
         Bug::LastWriteWins => Profile::Calm,
         Bug::ContextIgnored => Profile::Calm,
-        Bug::NoSecondRound => Profile::Clock,
         Bug::MarkNotAsked => Profile::Clock,
         Bug::ReadRepairNotAwaited => Profile::Network,
         Bug::StaleEpochAccepted => Profile::Layout,
@@ -61,9 +60,7 @@ pub fn profile_against(bug: Bug) -> Profile {
         | Bug::DecisionsNotAwaited => Profile::Decide,
         Bug::LateChangesAnswered | Bug::AdoptionNotNoticed => Profile::AppsThree,
         Bug::DigestNotCompared => Profile::AppsThree,
-        Bug::ForwardsOvertake | Bug::SecondRoundUnchecked | Bug::DecidedValueDeletedPlainly => {
-            Profile::AppsFive
-        }
+        Bug::ForwardsOvertake | Bug::DecidedValueDeletedPlainly => Profile::AppsFive,
         Bug::DeleteAnywhere | Bug::AllPromisesForgotten | Bug::RefusalLeavesDoubt => Profile::AppsHealthy,
         Bug::BatchNeedsAllOwners => Profile::BatchesThree,
         _ if Bug::OF_LEASES.contains(&bug) || Bug::OF_SLOT_CHECKS.contains(&bug) => Profile::NamespacesLeases,

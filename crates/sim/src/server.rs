@@ -334,7 +334,10 @@ impl SimServer {
         self.refused = self.hints_refused();
         self.attached = self.attached();
         self.left_hints = self.stats().map(|stats| stats.hints.held).sum();
-        let Some(process) = self.process.take() else { return Ok(BTreeSet::new()) };
+        let Some(mut process) = self.process.take() else { return Ok(BTreeSet::new()) };
+        if how == Stop::Clean {
+            process.units.iter_mut().for_each(|unit| unit.shard.end_stop(&mut unit.store));
+        }
         self.starts = process.identity.starts;
         // The identity may say "clean" only after everything is on the disk.
         let stores = process.units.into_iter().map(|unit| unit.store).collect();
@@ -388,9 +391,6 @@ impl SimServer {
         let Some(Unit { shard, store, out }) = process.units.get_mut(shard) else { return };
         match input {
             ShardInput::Request(ticket, request) => requests::begin(shard, ticket, request, now, store, out),
-            ShardInput::Uncounted(ticket, it) => {
-                requests::begin_uncounted(shard, ticket, it, now, store, out)
-            }
             ShardInput::List(ticket, list) => shard.on_list(ticket, list, now, store, out),
             ShardInput::Snapshot(ticket, query) => shard.on_snapshot(ticket, query, now, store, out),
             ShardInput::Message(from, message) => match crate::frame::batched(&message) {

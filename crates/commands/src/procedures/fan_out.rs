@@ -29,8 +29,6 @@ pub(super) enum EachKey {
     HasType(ValueType),
     Set(Vec<Bytes>),
     Delete,
-    /// Deletes, and answers no exact count.
-    DeleteUncounted,
 }
 
 #[derive(Debug)]
@@ -52,7 +50,7 @@ impl FanOut {
         let (values, value_bytes) = match &each {
             EachKey::Get | EachKey::Lcs(_) | EachKey::HasType(_) => (vec![None; keys.len()], 0),
             EachKey::Set(values) => (Vec::new(), keys.iter().chain(values).map(Bytes::len).sum()),
-            EachKey::Exists(_) | EachKey::Delete | EachKey::DeleteUncounted => (Vec::new(), 0),
+            EachKey::Exists(_) | EachKey::Delete => (Vec::new(), 0),
         };
         FanOut {
             keys,
@@ -68,7 +66,7 @@ impl FanOut {
     }
 
     fn writes(&self) -> bool {
-        matches!(self.each, EachKey::Set(_) | EachKey::Delete | EachKey::DeleteUncounted)
+        matches!(self.each, EachKey::Set(_) | EachKey::Delete)
     }
 
     fn start(&mut self, cx: &RunContext) -> Next {
@@ -91,10 +89,7 @@ impl FanOut {
                 key,
                 Op::Set { basis: Basis::Plain, value: values[at].clone(), expires_ms: None },
             ),
-            EachKey::Delete | EachKey::DeleteUncounted if is_guarded => {
-                Query::Change(key, Change::Delete, Impact::Conditional)
-            }
-            EachKey::DeleteUncounted => Query::UncountedDelete(key),
+            EachKey::Delete if is_guarded => Query::Change(key, Change::Delete, Impact::Conditional),
             EachKey::Delete => Query::Write(key, Op::Delete { basis: Basis::Plain }),
             EachKey::Exists(purpose) => Query::Read(key, *purpose),
             EachKey::Get | EachKey::Lcs(_) | EachKey::HasType(_) => Query::Read(key, ReadFor::ClientValue),
@@ -133,7 +128,7 @@ impl FanOut {
         let mut values = take(&mut self.values).into_iter();
         Next::reply(match self.each {
             EachKey::Set(_) => ok(),
-            EachKey::Exists(_) | EachKey::Delete | EachKey::DeleteUncounted => integer(self.count),
+            EachKey::Exists(_) | EachKey::Delete => integer(self.count),
             EachKey::Get => {
                 Reply::Array(values.map(|value| value.map_or(Reply::Null, Reply::Bulk)).collect())
             }

@@ -118,7 +118,7 @@ pub(crate) struct KeyScan {
     keys: Vec<Bytes>,
     /// For `CW.LIST`: one for each key.
     digests: Vec<u64>,
-    /// For `SCAN … TYPE` and a sharded flush: the keys that may be no strings, or on which the owners disagree.
+    /// For `SCAN … TYPE`: the keys that may be no strings, or on which the owners disagree.
     unsure: Vec<Bytes>,
     /// The length of all these keys.
     bytes: usize,
@@ -247,11 +247,6 @@ impl KeyScan {
             let keys = match self.goal {
                 ScanGoal::Some(_, Some(_)) if at >= page.strings => &mut self.unsure,
                 ScanGoal::Some(_, Some(wanted)) if wanted != ValueType::String => continue,
-                ScanGoal::Delete | ScanGoal::DeleteAll
-                    if at >= page.strings && self.only_slot().is_none() =>
-                {
-                    &mut self.unsure
-                }
                 _ => &mut self.keys,
             };
             self.bytes += key.len();
@@ -356,18 +351,15 @@ impl KeyScan {
         // The keys of several small pages are deleted together.
         let together = if self.only_slot().is_some() { DELETED_KEYS.get() } else { RUN_WINDOW.get() };
         let least = if self.after.is_some() { together } else { 1 };
-        if self.is_flush() && self.keys.len().max(self.unsure.len()) >= least {
-            let (keys, each) = match self.keys.len() >= least {
-                true => (take(&mut self.keys), EachKey::DeleteUncounted),
-                false => (take(&mut self.unsure), EachKey::Delete),
-            };
+        if self.is_flush() && self.keys.len() >= least {
+            let keys = take(&mut self.keys);
             self.bytes -= keys.iter().map(Bytes::len).sum::<usize>();
             self.has_deleted = true;
             if self.only_slot().is_some() {
                 self.is_fanning_out = true;
                 return Ok(Next::run(BatchDelete::new(keys)));
             }
-            return Ok(self.fan_out(keys, each));
+            return Ok(self.fan_out(keys, EachKey::Delete));
         }
         if self.goal == ScanGoal::Random && self.is_done() && !self.has_jumped {
             self.jump(cx);

@@ -83,8 +83,6 @@ pub(crate) enum Query {
     Read(Bytes, ReadFor),
     /// A plain write.
     Write(Bytes, Op),
-    /// A plain delete whose answer need not tell whether the key existed.
-    UncountedDelete(Bytes),
     /// A change of the first of these keys, whose client may wait for all of them.
     Await(Vec<Bytes>, Change, Impact),
     Change(Bytes, Change, Impact),

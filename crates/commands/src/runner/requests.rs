@@ -13,7 +13,7 @@ use crate::{
     Change, ChangeResult, PagedChange, Watched,
     change::{numbered::Attempt, piece::OVERTAKEN},
     limits::RUN_WINDOW,
-    reply::{integer, ok},
+    reply::integer,
     without_envelope,
 };
 use alloc::{boxed::Box, collections::VecDeque, vec::Vec};
@@ -21,7 +21,7 @@ use bytes::Bytes;
 use clockwise_core::{
     changes::awaited,
     changes::change::{Entry, READ_ONLY},
-    protocol::request::{AttemptKind, Basis, Detail, Level, ListRequest, Op, Outcome, Rejected, Request},
+    protocol::request::{AttemptKind, Detail, Level, ListRequest, Op, Outcome, Rejected, Request},
 };
 use clockwise_wire::resp::Reply;
 use slab::Slab;
@@ -51,8 +51,6 @@ pub enum Arrival {
     Outcome(Box<Outcome>),
     /// The live value, for a read that needs [no more](super::Runner::detail_of).
     Value(Option<Entry>),
-    /// An [uncounted](Detail::Uncounted) delete is done.
-    Deleted,
 }
 
 impl From<Outcome> for Arrival {
@@ -174,7 +172,6 @@ impl OpenRequests {
         let relaxed = |level: Level| Level { strict: level.strict && !self.accepts_lease, ..level };
         let detail = match query {
             Query::Read(_, ReadFor::ClientValue) => Detail::ValueOnly,
-            Query::UncountedDelete(_) => Detail::Uncounted,
             _ => Detail::Full,
         };
         let (mut dispatch, impact) = match query {
@@ -187,10 +184,6 @@ impl OpenRequests {
                 assert!(!cx.guards.cover(&key), "a plain write cannot carry guards");
                 (Dispatch::Request(request(key, op, env.write)), Impact::Write)
             }
-            Query::UncountedDelete(key) => (
-                Dispatch::Request(request(key, Op::Delete { basis: Basis::Plain }, env.write)),
-                Impact::Write,
-            ),
             Query::Await(mut keys, change, impact) => {
                 awaited = keys.split_off(1);
                 (awaiting(keys.remove(0), &change, impact, env), impact)
@@ -381,7 +374,6 @@ impl OpenRequests {
         let mut ending = match arrival {
             Arrival::Outcome(outcome) => self.open[id].ending(*outcome, &self.numbered, cx),
             Arrival::Value(value) => Ok(Answer::Value(value)),
-            Arrival::Deleted => Ok(Answer::Result(ok().into())),
         };
         match &ending {
             Err(failure) if self.schedule_retry(id, failure, cx) => return None,

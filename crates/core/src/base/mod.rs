@@ -11,11 +11,13 @@
 //! | [`copies`] | short-lived copies of records, without an allocation for each |
 //! | [`prefetch`] | loads memory into the processor's cache ahead of its use |
 //! | [`slow_assert`] | assertions for tests and seeds alone |
+//! | `key_map` | a hash table for the keys of requests in flight |
 //! | [`small_map`] | an ordered map for few keys, which compiles quickly |
 //! | [`small_sort`] | a sort for short lists, which compiles quickly |
 
 pub mod copies;
 pub mod ids;
+pub(crate) mod key_map;
 pub mod prefetch;
 pub mod random;
 pub(crate) mod rate_limit;

@@ -91,9 +91,9 @@ pub enum Event {
     OwnClockSkewed,
     /// A context or record named a write of this server that the server has forgotten (rule R18).
     Amnesia,
-    /// A plain write had to be written a second time, above a later one that a replica knew.
+    /// All owners have declined the offer of a plain write, so it was minted again.
     SecondRound,
-    /// A plain write at a level below a majority was beaten. It gets no second round: the later timestamp wins.
+    /// A plain write at a level below a majority was beaten: the later timestamp wins.
     BeatenBelowMajority,
     /// A plain write has arrived late, and has replaced read-modify-writes that were applied after it (rule R32).
     ChangesUndone,

@@ -532,12 +532,9 @@ pub enum Detail {
     Full,
     /// A [`FastOutcome`] is enough. The request may still end with a full one.
     ValueOnly,
-    /// The same for a plain delete whose count nobody reads. If the value is plain, any owner may delete it (rule R113).
-    Uncounted,
 }
 
-/// The outcome of a read or plain write on the fast path, with its record not decoded. That is enough to answer `GET`,
-/// `SET` and an uncounted delete.
+/// The outcome of a read or plain write on the fast path, with its record not decoded. That is enough to answer `GET` and `SET`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FastOutcome {
     /// The record that was read or written, in its stored form.

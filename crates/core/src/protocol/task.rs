@@ -4,7 +4,7 @@
 use crate::{
     base::ids::{Dot, Lsn, MemberNumber},
     protocol::message::{
-        BatchAnswer, Body, Delivered, KeyList, OpId, RepairVerdict, StampedRecord, Vote, Watermarks,
+        BatchAnswer, Body, Delivered, KeyList, OpId, RepairVerdict, StampedRecord, Terms, Vote, Watermarks,
     },
     protocol::request::{Request, Ticket},
     records::tree::Fingerprint,
@@ -50,6 +50,8 @@ pub(crate) enum Step {
     Voted(OpId, u64, Vote),
     /// A majority has accepted the proposal of an operation.
     Commit(OpId),
+    /// A write has left the line of its key, so the next one may begin.
+    NextWrite(Bytes),
     /// The first read-modify-write of a key has ended, so the next one may begin.
     NextRmw(Bytes),
     /// A proposal for a key was accepted long ago, and its proposer seems to be gone.
@@ -131,6 +133,8 @@ pub(crate) enum Task {
     /// The coordinator creates a write as a stand-in, and needs to know what this server has created as an owner
     /// before.
     MintAsStandIn(OpId),
+    /// Another owner has accepted the offer of the coordinator, so the write enters the record.
+    StoreOffered(OpId, Arc<Write>),
     /// A decided write enters the record.
     Commit(OpId),
     /// The proposer tries to skip the prepare phase, or to attach its proposal.
@@ -156,7 +160,7 @@ pub(crate) enum Task {
     /// The coordinator answers `explain`.
     Explain(OpId),
     /// A write from another server.
-    TakeWrite(MemberNumber, OpId, Arc<Write>),
+    TakeWrite(MemberNumber, OpId, Terms, Arc<Write>),
     /// A read from another server: the digest of the sender's record, and whether only data on disk may be returned.
     AnswerRead(Requester, Option<Fingerprint>, bool),
     /// A read repair from another server.
@@ -179,7 +183,7 @@ impl Task {
     /// The other server that asked for this, and its operation; `None` for tasks of this server.
     pub(crate) fn requester(&self) -> Option<(MemberNumber, Option<OpId>)> {
         match self {
-            Task::TakeWrite(from, op, _) | Task::TakeHint(from, op, ..) => Some((*from, Some(*op))),
+            Task::TakeWrite(from, op, ..) | Task::TakeHint(from, op, ..) => Some((*from, Some(*op))),
             Task::AnswerRead(requester, ..)
             | Task::AnswerProbe(requester)
             | Task::Promise(requester, _)

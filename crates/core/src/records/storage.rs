@@ -417,9 +417,9 @@ pub trait Storage {
     /// Looks up the record of a key.
     fn get(&mut self, slot: Slot, key: &[u8]) -> Lookup;
 
-    /// The fast path of a lookup: the key's record, or empty bytes if there is none. `None`: the
+    /// The fast path of a lookup: the key's record, or empty bytes if there is none, with its [`Found::lsn`]. `None`: the
     /// lookup would wait for the disk, or the engine has no fast path. Then no job was started.
-    fn get_from_memory(&mut self, _slot: Slot, _key: &[u8]) -> Option<Bytes> {
+    fn get_from_memory(&mut self, _slot: Slot, _key: &[u8]) -> Option<(Bytes, Lsn)> {
         None
     }
 

@@ -5,8 +5,9 @@
 
 use crate::{
     base::{ids::MemberNumber, small_map::SmallMap},
-    protocol::message::OpId,
-    records::slot::Slot,
+    protocol::message::{Body, Message, OpId, Terms},
+    records::{slot::Slot, version::Record},
+    time::hlc::Hlc,
 };
 use alloc::collections::VecDeque;
 
@@ -28,6 +29,30 @@ pub(super) struct ReceivedProposals {
 }
 
 impl ReceivedProposals {
+    /// Notes a write with this time, if it is an offer. False: that offer has arrived before.
+    #[inline]
+    pub(super) fn is_new_write(
+        &mut self,
+        (from, op, terms): (MemberNumber, OpId, Terms),
+        slot: Slot,
+        time: impl FnOnce() -> Option<Hlc>,
+    ) -> bool {
+        terms == Terms::Store || time().is_none_or(|time| self.is_new(from, op, slot, time.0))
+    }
+
+    /// The same for any message.
+    pub(super) fn is_new_message(&mut self, from: MemberNumber, message: &Message) -> bool {
+        match (&message.body, message.slot) {
+            (Body::Write { op, terms, write }, Some(slot)) => {
+                self.is_new_write((from, *op, *terms), slot, || Some(write.time))
+            }
+            (Body::Overwrite { op, terms, record, .. }, Some(slot)) => {
+                self.is_new_write((from, *op, *terms), slot, || Record::time_of(record))
+            }
+            _ => true,
+        }
+    }
+
     /// Notes a proposal. False: it has arrived before.
     #[inline]
     pub(super) fn is_new(&mut self, from: MemberNumber, op: OpId, slot: Slot, number: u64) -> bool {

@@ -6,7 +6,7 @@ use super::Shard;
 impl Shard {
     /// Panics if the state contradicts itself. Changes nothing, and takes time in proportion to the work in flight.
     pub fn check_invariants(&self) {
-        self.machines.coordinator.check_invariants();
+        self.machines.coordinator.check_invariants(&self.env.replica.offers);
         self.machines.hints.check_invariants();
         self.env.replica.check_invariants();
     }

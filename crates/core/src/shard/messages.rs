@@ -10,7 +10,7 @@ use crate::{
     bug::Bug,
     local::replica::{Context, batch, decision, quota::Quotas, uses},
     protocol::message::{
-        BatchAnswer, Body, BodyRef, Exchange, Message, MessageRef, OpId, OpRef, ReadVerdict, Vote,
+        BatchAnswer, Body, BodyRef, Exchange, Message, MessageRef, OpId, OpRef, ReadVerdict, Terms, Vote,
         Watermarks, WriteVerdict,
     },
     protocol::outbox::{Action, Outbox},
@@ -91,17 +91,26 @@ impl Machines {
     fn try_fast(&mut self, from: MemberNumber, message: &MessageRef<'_>, cx: &mut Context<'_>) -> bool {
         let MessageRef { op, slot, .. } = *message;
         match message.body {
-            BodyRef::Overwrite { key, over, change, record } => {
-                return cx.try_fast_overwrite(from, op, (slot, key), (over, change, record)).is_ok();
+            BodyRef::Overwrite { terms, key, over, change, record } => {
+                if self.received.is_new_write((from, op, terms), slot, || Record::time_of(record)) {
+                    self.overwrite((from, op, terms), (slot, key), (over, change, record), cx);
+                }
             }
-            BodyRef::Read { key, digest } => return cx.try_fast_read(from, op, (slot, key), digest).is_ok(),
-            BodyRef::DirectRead { key, is_whole } => {
-                return cx.try_direct_read(from, op, (slot, key), is_whole).is_ok();
+            BodyRef::Read { key, digest, durable } => {
+                return cx.try_fast_read(from, op, (slot, key), digest, durable).is_ok();
+            }
+            BodyRef::DirectRead { key, is_whole, durable } => {
+                return cx.try_direct_read(from, op, (slot, key), is_whole, durable).is_ok();
             }
             BodyRef::Taken { durable } => {
-                let verdict = WriteVerdict::Taken { durable, beaten_by: None };
-                self.coordinator.write_answered(op, from, verdict, cx);
+                self.coordinator.write_answered(
+                    op,
+                    from,
+                    WriteVerdict::Taken { durable, is_beaten: false },
+                    cx,
+                );
             }
+            BodyRef::Accepted => self.coordinator.write_answered(op, from, WriteVerdict::Accepted, cx),
             BodyRef::Decided { key, digest } => {
                 let dot = Dot { actor: Actor::decider(message.epoch), counter: op.0 };
                 return decision::try_fast_decided(slot, key, dot, digest, cx);
@@ -141,6 +150,9 @@ impl Machines {
         let epoch = cx.layout.epoch();
         let accepts_stale = cx.config.bug.is(Bug::StaleEpochAccepted);
         if let Some(EpochBoundRequest { op }) = epoch_bound_request(&message.body) {
+            if !self.received.is_new_message(from, &message) && !cx.config.bug.is(Bug::KnownOfferDeclined) {
+                return;
+            }
             if message.epoch != epoch && !(message.epoch < epoch && accepts_stale) {
                 self.layouts.peer_has_newer(from, message.epoch, cx);
                 self.coordinator.proposer().saw_refused(&message.body);
@@ -166,6 +178,8 @@ impl Machines {
         // layout.
         if message.epoch == epoch || accepts_stale || !is_epoch_bound_answer(&message.body) {
             self.answer(from, message, cx);
+        } else if let Body::WriteAck { op, verdict } = message.body {
+            self.coordinator.offer_answered_under_other_layout(op, from, verdict, cx);
         }
     }
 
@@ -191,17 +205,20 @@ impl Machines {
         self.coordinator.begin_forwarded(Origin::Peer(from, op, slot), request, cx);
     }
 
-    /// The slow path of an overwrite. Its record holds nothing but the write, which is joined like any other.
-    fn take_record(
+    /// Handles a [`Body::Overwrite`]. Its record holds nothing but the write, which the slow path joins like any other.
+    #[inline]
+    fn overwrite(
         &mut self,
-        from: MemberNumber,
-        op: OpId,
-        (slot, key): (Slot, Bytes),
-        record: Bytes,
+        (from, op, terms): (MemberNumber, OpId, Terms),
+        (slot, key): (Slot, &[u8]),
+        parts: (&[u8], u128, &[u8]),
         cx: &mut Context<'_>,
     ) {
+        let Err(reason) = cx.try_fast_overwrite((from, op, terms), (slot, key), parts) else { return };
+        cx.count_slow(reason);
+        let (key, record) = (Bytes::copy_from_slice(key), Bytes::copy_from_slice(parts.2));
         match Write::from_record(key.clone(), record, cx.layout.epoch()) {
-            Some(write) => self.task(slot, key, Task::TakeWrite(from, op, Arc::new(write)), cx),
+            Some(write) => self.task(slot, key, Task::TakeWrite(from, op, terms, Arc::new(write)), cx),
             None => cx.send(from, Some(slot), 0, Body::WriteAck { op, verdict: WriteVerdict::Refused }),
         }
     }
@@ -209,19 +226,14 @@ impl Machines {
     /// Handles a request of a peer, which waits for the answer until `until_ms`.
     fn question(&mut self, from: MemberNumber, slot: Slot, until_ms: u64, body: Body, cx: &mut Context<'_>) {
         match body {
-            Body::Overwrite { op, key, over, change, record } => {
-                let Err(reason) = cx.try_fast_overwrite(from, op, (slot, &key), (&over, change, &record))
-                else {
-                    return;
-                };
-                cx.count_slow(reason);
-                self.take_record(from, op, (slot, key), record, cx);
+            Body::Overwrite { op, terms, key, over, change, record } => {
+                self.overwrite((from, op, terms), (slot, &key), (&over, change, &record), cx);
             }
-            Body::Write { op, write } => {
-                let Err(reason) = cx.try_fast_write(from, op, slot, &write) else { return };
+            Body::Write { op, terms, write } => {
+                let Err(reason) = cx.try_fast_write((from, op, terms), slot, &write) else { return };
                 cx.count_slow(reason);
                 self.coordinator.proposer().saw_proposal(&write);
-                self.task(slot, write.key.clone(), Task::TakeWrite(from, op, write), cx);
+                self.task(slot, write.key.clone(), Task::TakeWrite(from, op, terms, write), cx);
             }
             Body::SharedWrite { op, pass_to, write } => {
                 let left_ms = until_ms.saturating_sub(cx.now.mono_ms).min(u64::from(u32::MAX)) as u32;
@@ -229,25 +241,25 @@ impl Machines {
                 let body = Body::PassedWrite { op, coordinator: from, write: write.clone() };
                 cx.send_all(others, Some(slot), left_ms, body);
                 self.coordinator.proposer().saw_proposal(&write);
-                self.task(slot, write.key.clone(), Task::TakeWrite(from, op, write), cx);
+                self.task(slot, write.key.clone(), Task::TakeWrite(from, op, Terms::Store, write), cx);
             }
             Body::PassedWrite { op, coordinator, write } => {
                 self.coordinator.proposer().saw_proposal(&write);
-                self.task(slot, write.key.clone(), Task::TakeWrite(coordinator, op, write), cx);
+                self.task(slot, write.key.clone(), Task::TakeWrite(coordinator, op, Terms::Store, write), cx);
             }
-            Body::DirectRead { op, key, is_whole } => {
-                let Err(reason) = cx.try_direct_read(from, op, (slot, &key), is_whole) else { return };
+            Body::DirectRead { op, key, is_whole, durable } => {
+                let Err(reason) = cx.try_direct_read(from, op, (slot, &key), is_whole, durable) else {
+                    return;
+                };
                 cx.count_slow(reason);
-                self.task(slot, key, Task::AnswerRead(Requester { from, op, until_ms }, None, false), cx);
+                self.task(slot, key, Task::AnswerRead(Requester { from, op, until_ms }, None, durable), cx);
             }
             Body::Read { op, key, digest, durable } => {
-                if let Some(digest) = digest
-                    && !durable
-                {
-                    let Err(reason) = cx.try_fast_read(from, op, (slot, &key), digest) else { return };
+                if let Some(digest) = digest {
+                    let Err(reason) = cx.try_fast_read(from, op, (slot, &key), digest, durable) else {
+                        return;
+                    };
                     cx.count_slow(reason);
-                } else if digest.is_some_and(|it| cx.try_proven_read(from, op, (slot, &key), it, true)) {
-                    return;
                 }
                 self.task(slot, key, Task::AnswerRead(Requester { from, op, until_ms }, digest, durable), cx);
             }
@@ -259,7 +271,7 @@ impl Machines {
                 cx.promise(Requester { from, op, until_ms }, slot, key, number, watermarks);
             }
             Body::Accept { op, watermark, repeats, current, is_compressed, write } => {
-                if !self.proposals.is_new(from, op, slot, write.dot.counter) {
+                if !self.received.is_new(from, op, slot, write.dot.counter) {
                     return;
                 }
                 self.coordinator.proposer().saw_proposal(&write);
@@ -289,7 +301,7 @@ impl Machines {
         let Some(write) = Write::from_encoded(&encoded).filter(|write| Slot::of(&write.key) == slot) else {
             return;
         };
-        if !self.proposals.is_new(requester.from, requester.op, slot, write.dot.counter) {
+        if !self.received.is_new(requester.from, requester.op, slot, write.dot.counter) {
             return;
         }
         self.coordinator.proposer().saw_proposal(&write);
@@ -484,6 +496,9 @@ impl Machines {
             }
             Body::Accept { op, write, .. } => {
                 self.coordinator.voted(*op, peer, write.dot.counter, Vote::Refused, cx)
+            }
+            Body::Write { op, terms, .. } | Body::Overwrite { op, terms, .. } if *terms != Terms::Store => {
+                self.coordinator.write_answered(*op, peer, WriteVerdict::Declined(None), cx)
             }
             Body::Write { op, .. }
             | Body::Overwrite { op, .. }

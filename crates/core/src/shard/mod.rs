@@ -100,7 +100,7 @@ struct Machines {
     drain: Drain,
     detector: StragglerDetector,
     fitness: fitness::OwnFitness,
-    proposals: duplicates::ReceivedProposals,
+    received: duplicates::ReceivedProposals,
     /// The epoch for which this shard has reported that it is ready; 0 before the first report.
     ready: Epoch,
 }
@@ -113,7 +113,7 @@ impl Shard {
         let machines = Machines {
             coordinator: Coordinator::new(starts, config.capacity.operations),
             hints: Hints::default(),
-            proposals: Default::default(),
+            received: Default::default(),
             rebuilds: Rebuilds::default(),
             comparer: AntiEntropy::new(seed),
             gc: GarbageCollector::default(),
@@ -356,6 +356,11 @@ impl Shard {
     /// more client requests.
     pub fn begin_stop(&mut self, now: Now, store: &mut dyn Storage, out: &mut Outbox) {
         self.input(now, store, out, |machines, cx| machines.drain.begin(cx));
+    }
+
+    /// The last step of a graceful shutdown, before the log is synced. The shard must get no further input.
+    pub fn end_stop(&mut self, store: &mut dyn Storage) {
+        self.env.replica.offers.abandon_all(self.env.incarnations.own(), store);
     }
 
     /// Whether anything waits for the commit log.

@@ -30,7 +30,7 @@ impl Machines {
             let origin = Origin::Client(cx.out.replies.remove(at).0);
             for request in requests {
                 if crate::records::key::is_namespaced(&request.key) {
-                    self.coordinator.begin_ordered((origin, Detail::Full), request.slot(), request, cx);
+                    self.coordinator.begin_ordered(origin, request.slot(), request, cx);
                 } else {
                     self.coordinator.begin(origin, request, cx);
                 }
@@ -81,7 +81,7 @@ impl Shard {
                         return;
                     }
                 }
-                machines.coordinator.begin_ordered((Origin::Client(ticket), detail), slot, request, cx);
+                machines.coordinator.begin_ordered(Origin::Client(ticket), slot, request, cx);
             } else if !machines.coordinator.try_fast(
                 ClientRequest { origin: Origin::Client(ticket), slot, request: &request, detail },
                 cx,

@@ -6,9 +6,11 @@ use crate::{
     base::ids::Lsn,
     local::hints::StoredHints,
     local::replica::{Context, Current, LookupResult, NotedIntents, batch, decision, refusal},
-    protocol::message::{BatchAnswer, Body, Delivered, ReadVerdict, RepairVerdict, Vote, WriteVerdict},
+    protocol::message::{
+        BatchAnswer, Body, Delivered, ReadVerdict, RepairVerdict, Terms, Vote, WriteVerdict,
+    },
     protocol::task::{HintTask, Requester, Step, Task, Waiter},
-    protocol::{outbox::Event, request::Detail, request::Rejected},
+    protocol::{outbox::Event, request::Rejected},
     records::slot::Slot,
     records::storage::{LoadError, Page, Probe},
     requests::coordinator::Origin,
@@ -39,8 +41,8 @@ impl Machines {
                         (_, None) => {}
                         (Some((looked, probe)), Some(task)) => self.run(slot, key, task, looked, probe, cx),
                         // Too many tasks wait for the disk. The other server sends the write again.
-                        (None, Some(Task::TakeWrite(from, op, _))) => {
-                            let verdict = WriteVerdict::TooOld;
+                        (None, Some(Task::TakeWrite(from, op, terms, _))) => {
+                            let verdict = terms.refusal(WriteVerdict::TooOld);
                             cx.send(from, Some(slot), 0, Body::WriteAck { op, verdict });
                         }
                         (None, Some(task)) => self.refuse(slot, task, LoadError::Io, cx),
@@ -56,6 +58,7 @@ impl Machines {
                 Step::Listed(op, list) => self.coordinator.listed(op, cx.config.me, list, cx),
                 Step::Voted(op, number, vote) => self.coordinator.voted(op, cx.config.me, number, vote, cx),
                 Step::Commit(op) => self.coordinator.commit(op, cx),
+                Step::NextWrite(key) => self.coordinator.advance_line(&key, cx),
                 Step::NextRmw(key) => self.coordinator.proposer().begin_next(&key, cx),
                 Step::Recover(slot, key) => self.coordinator.recover(slot, key, cx),
                 Step::NextBatch(slot) => self.coordinator.batches().advance(slot, cx),
@@ -63,12 +66,9 @@ impl Machines {
                 Step::BatchAnswered(round, answer) => {
                     self.coordinator.batches().answered(round, cx.config.me, *answer, cx)
                 }
-                Step::ReadAgain(ticket, read) => self.coordinator.begin_ordered(
-                    (Origin::Client(ticket), Detail::Full),
-                    read.slot(),
-                    *read,
-                    cx,
-                ),
+                Step::ReadAgain(ticket, read) => {
+                    self.coordinator.begin_ordered(Origin::Client(ticket), read.slot(), *read, cx)
+                }
                 Step::ForwardRead(op) => self.coordinator.forward_read(op, cx),
                 Step::Behind(slot) => self.comparer.slot_behind(slot, cx),
                 Step::CaughtUp(slot, from, outcome) => self.catch_up.fetched(slot, from, outcome, cx),
@@ -80,7 +80,9 @@ impl Machines {
     #[cold]
     fn refuse_withheld(&mut self, slot: Slot, task: Task, cx: &mut Context<'_>) {
         match task {
-            Task::TakeWrite(from, op, write) => self.rebuilds.buffer_write(from, op, slot, write, cx),
+            Task::TakeWrite(from, op, Terms::Store, write) => {
+                self.rebuilds.buffer_write(from, op, slot, write, cx)
+            }
             Task::Mint(op) => self.coordinator.write_rejected(op, Rejected::NotReady, cx),
             other => self.refuse(slot, other, LoadError::Io, cx),
         }
@@ -154,7 +156,12 @@ impl Machines {
             Task::Explain(op) => {
                 self.coordinator.explained(op, cx.config.me, Some(current.record), current.probe, cx);
             }
-            Task::TakeWrite(from, op, write) => cx.take_write(from, op, slot, &write, current),
+            Task::StoreOffered(op, write) => {
+                self.coordinator.store_offered(op, slot, &write, Some(current), cx)
+            }
+            Task::TakeWrite(from, op, terms, write) => {
+                cx.take_write((from, op, terms), slot, &write, current)
+            }
             Task::AnswerRead(requester, digest, durable) => {
                 cx.answer_read(requester, (slot, &key), digest, durable, current);
             }
@@ -215,8 +222,9 @@ impl Machines {
                 self.coordinator.repair_answered(op, me, RepairVerdict::Refused, cx);
             }
             Task::Explain(op) => self.coordinator.explained(op, me, None, Probe::default(), cx),
-            Task::TakeWrite(from, op, _) => {
-                cx.send(from, about, 0, Body::WriteAck { op, verdict: WriteVerdict::Refused });
+            Task::StoreOffered(op, write) => self.coordinator.store_offered(op, slot, &write, None, cx),
+            Task::TakeWrite(from, op, terms, _) => {
+                cx.send(from, about, 0, Body::WriteAck { op, verdict: terms.refusal(WriteVerdict::Refused) });
             }
             Task::AnswerRead(Requester { from, op, .. }, ..) => {
                 cx.send(from, about, 0, Body::ReadAck { op, verdict: ReadVerdict::Refused });
@@ -322,7 +330,7 @@ impl Machines {
                     batch::send_answer(to, slot, round, answer, cx);
                 }
                 Waiter::OwnWrite(op) => {
-                    coordinator.write_acked(op, me, cx.answers_are_durable(), None, cx);
+                    coordinator.write_acked(op, me, cx.answers_are_durable(), false, cx);
                 }
                 Waiter::OwnRead(op, record, encoded) => coordinator.read_own(op, *record, encoded, lsn, cx),
                 Waiter::OwnRepair(op, verdict) => coordinator.repair_answered(op, me, verdict, cx),

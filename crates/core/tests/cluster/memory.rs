@@ -139,12 +139,12 @@ impl Storage for Memory {
         }
     }
 
-    fn get_from_memory(&mut self, slot: Slot, key: &[u8]) -> Option<Bytes> {
+    fn get_from_memory(&mut self, slot: Slot, key: &[u8]) -> Option<(Bytes, Lsn)> {
         let name = (slot, key.to_vec());
         if self.damaged.contains(&name) {
             return None;
         }
-        let fresh = self.records.get(&name).map(|(record, _)| record.clone());
+        let fresh = self.records.get(&name).cloned();
         if fresh.is_none() && self.tables.contains_key(&name) {
             None
         } else {

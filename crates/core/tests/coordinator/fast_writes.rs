@@ -226,40 +226,6 @@ fn only_the_coordinator_reads_from_its_disk() {
 
 const DELETE: Op = Op::Delete { basis: Basis::Plain };
 
-/// Deletes as a flush does. Returns whether that has taken the fast path.
-fn flush(cluster: &mut Cluster, at: u32) -> bool {
-    let ticket = cluster.begin_for(Detail::Uncounted, at, "k", DELETE, TWO);
-    cluster.pass(1_000);
-    let is_fast = cluster.fast_replies.iter().any(|(done, _)| *done == ticket);
-    assert!(is_fast || matches!(cluster.replies[&ticket], Outcome::Written(_) | Outcome::Changed(_)));
-    is_fast
-}
-
-#[test]
-fn a_flush_deletes_plain_values_at_any_owner() {
-    let mut cluster = cluster();
-    for (at, op) in [(1, plain("v")), (2, expiring("v", 9_000)), (3, plain("v"))] {
-        overwrites_sent(&mut cluster, 2, op);
-        let slow = slow_replicas(&cluster);
-        assert!(flush(&mut cluster, at) && slow_replicas(&cluster) == slow, "{at}");
-        assert_equal(&mut cluster, None);
-    }
-}
-
-#[test]
-fn a_flush_leaves_other_deletes_to_the_proposer() {
-    let mut cluster = cluster();
-    assert!(!flush(&mut cluster, 1), "there is no value");
-    cluster.run(1, "k", Op::Rmw { change: "lock".into() }, Level::MAJORITY);
-    cluster.pass(1_000);
-    assert!(!flush(&mut cluster, 2), "a read-modify-write has made the value");
-    assert_equal(&mut cluster, None);
-    overwrites_sent(&mut cluster, 1, plain("v"));
-    cluster.stop(3);
-    cluster.pass(20_000);
-    assert!(!flush(&mut cluster, 1), "an owner is down");
-}
-
 #[test]
 fn an_owner_that_has_missed_a_value_joins_its_tombstone() {
     let mut cluster = cluster();

@@ -253,6 +253,11 @@ impl Driver {
     /// The last step of a clean stop: writes the memtables to tables, so that the next start need not replay the log.
     /// Data that is not flushed within a few seconds stays in the log. Nothing else runs on this thread any more.
     pub(crate) fn flush_memtables_at_stop(&mut self) {
+        if let Some(core) = &mut self.core {
+            core.end_stop(&mut self.store);
+            self.store.touch();
+            self.serve_engine();
+        }
         let shared = self.shared.clone();
         let mailbox = &shared.mailboxes[usize::from(self.id)];
         let unflushed = |driver: &Driver| {

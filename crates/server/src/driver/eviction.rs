@@ -37,7 +37,7 @@ impl Driver {
                 Dispatch::Count { .. } => unreachable!("a purge lists and deletes"),
             },
             EvictionRequest::Delete { request, sample, needless, reply } => {
-                let record = engine.get_from_memory(request.slot(), &sample);
+                let record = engine.get_from_memory(request.slot(), &sample).map(|(record, _)| record);
                 if record.is_some_and(|record| Record::decode(record).is_ok_and(|it| it.is_tombstone())) {
                     return needless.store(true, Ordering::Release);
                 }

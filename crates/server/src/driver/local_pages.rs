@@ -28,7 +28,7 @@ impl<'a> LocalPages<'a> {
     fn find(&self, key: &[u8]) -> Option<Entry> {
         // After one miss the read goes to the proposer anyway.
         let left_bytes = Some(self.left_bytes.take()).filter(|bytes| *bytes > 0)?;
-        let record = self.store.borrow_mut().get_from_memory(self.slot, key)?;
+        let (record, _) = self.store.borrow_mut().get_from_memory(self.slot, key)?;
         let view = Record::glance(&record)?;
         let bytes = record.slice(view.value?);
         self.left_bytes.set(left_bytes.checked_sub(bytes.len())?);

@@ -206,8 +206,10 @@ impl Storage for Store {
         lookup
     }
 
-    fn get_from_memory(&mut self, slot: Slot, key: &[u8]) -> Option<Bytes> {
-        self.engine.get_from_memory(slot, key).inspect(|record| self.found = ReplySize::Known(record.len()))
+    fn get_from_memory(&mut self, slot: Slot, key: &[u8]) -> Option<(Bytes, Lsn)> {
+        self.engine
+            .get_from_memory(slot, key)
+            .inspect(|(record, _)| self.found = ReplySize::Known(record.len()))
     }
 
     fn get_blocking(&mut self, slot: Slot, key: &[u8]) -> Option<LoadedRecord> {

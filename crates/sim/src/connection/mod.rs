@@ -2,7 +2,6 @@
 
 mod listing;
 
-use crate::server::ShardInput;
 use bytes::Bytes;
 use clockwise_commands::{
     Answer, Call, Change, ChangeResult, Command, ConnectionCommand, ConnectionIds, Dispatch, Ending,
@@ -11,7 +10,7 @@ use clockwise_commands::{
 };
 use clockwise_core::{
     bug::Bug,
-    protocol::request::{AttemptKind, Basis, Detail, ListRequest, Op, Outcome, Request, Ticket},
+    protocol::request::{AttemptKind, Basis, ListRequest, Op, Outcome, Request},
     records::slot::Slot,
     records::version::{Token, Version},
 };
@@ -184,16 +183,6 @@ impl SimConnection {
         match self.jobs.get(&job) {
             Some((JobState::Running(runner), _)) => runner.attempt_of(number),
             _ => AttemptKind::Only,
-        }
-    }
-
-    /// How a request goes to its shard.
-    pub fn input_of(&self, (job, number): RequestId) -> fn(Ticket, Request) -> ShardInput {
-        match self.jobs.get(&job) {
-            Some((JobState::Running(runner), _)) if runner.detail_of(number) == Detail::Uncounted => {
-                ShardInput::Uncounted
-            }
-            _ => ShardInput::Request,
         }
     }
 

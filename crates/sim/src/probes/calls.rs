@@ -208,9 +208,9 @@ impl Calls {
         } else {
             for (name, request) in open.connection.advance(host.clock.steady_ms(now_us)) {
                 let attempt = open.connection.attempt_of(name);
-                let input = open.connection.input_of(name);
-                let ticket = self
-                    .ask(world, open.server, request.slot(), |it| input(it.with_attempt(attempt), request));
+                let ticket = self.ask(world, open.server, request.slot(), |it| {
+                    ShardInput::Request(it.with_attempt(attempt), request)
+                });
                 self.requests.insert(Ticket(ticket).with_attempt(attempt).0, (call, name));
             }
             for (name, list) in open.connection.take_lists() {

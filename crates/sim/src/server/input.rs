@@ -17,8 +17,6 @@ use std::sync::Arc;
 pub enum ShardInput {
     /// A client's request.
     Request(Ticket, Request),
-    /// A delete whose count nobody reads, as in a flush.
-    Uncounted(Ticket, Request),
     /// A client asks for a page of keys.
     List(Ticket, ListRequest),
     /// A backup asks about a snapshot.

@@ -34,18 +34,6 @@ pub fn begin(
     shard.on_request((ticket, detail), slot, request, now, store, out);
 }
 
-/// Begins a delete of a flush.
-pub fn begin_uncounted(
-    shard: &mut Shard,
-    ticket: Ticket,
-    request: Request,
-    now: Now,
-    store: &mut dyn Storage,
-    out: &mut Outbox,
-) {
-    shard.on_request((ticket, Detail::Uncounted), request.slot(), request, now, store, out);
-}
-
 /// Turns outcomes of the fast path into full outcomes, so that the checkers judge both alike.
 pub fn complete_replies(epoch: Epoch, now: Now, out: &mut Outbox) {
     for (ticket, bare) in out.fast_replies.drain(..) {

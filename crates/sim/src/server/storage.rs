@@ -293,9 +293,9 @@ impl Storage for ShardStore {
         Lookup::Job(job)
     }
 
-    fn get_from_memory(&mut self, slot: Slot, key: &[u8]) -> Option<Bytes> {
+    fn get_from_memory(&mut self, slot: Slot, key: &[u8]) -> Option<(Bytes, Lsn)> {
         let record = if self.has_fast_paths { self.engine.get_from_memory(slot, key) } else { None };
-        record.inspect(|record| self.loaded_bytes += record.len() as u64)
+        record.inspect(|(record, _)| self.loaded_bytes += record.len() as u64)
     }
 
     fn get_blocking(&mut self, slot: Slot, key: &[u8]) -> Option<LoadedRecord> {

@@ -24,8 +24,6 @@ const CLIENT_LATENCY_US: u64 = 400;
 const TRY_ELSEWHERE_US: u64 = 50_000;
 /// How many of the last keys of applications are kept for probes.
 const BUSY_KEYS: usize = 4;
-/// One of this many deletes is sent like those of a flush.
-const UNCOUNTED_EVERY: u64 = 3;
 
 impl World {
     /// Sends a request to a server.
@@ -82,13 +80,7 @@ impl World {
             let call = call.map_or(String::new(), |call| format!(" (call {call})"));
             format!("s{} takes {operation}{call}: {request:?}", server + 1)
         });
-        // Only applications read the count of a delete.
-        let is_uncounted = self.apps.is_none() && operation.is_multiple_of(UNCOUNTED_EVERY);
-        let input = match request.op {
-            Op::Delete { basis: Basis::Plain } if is_uncounted => ShardInput::Uncounted,
-            _ => ShardInput::Request,
-        };
-        self.drive(server, shard, input(Ticket(operation), request));
+        self.drive(server, shard, ShardInput::Request(Ticket(operation), request));
     }
 
     /// Notes that a server forwards a client's write. Another server then creates the write, from what that server

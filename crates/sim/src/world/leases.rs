@@ -112,7 +112,7 @@ fn read_locally(server: &mut SimServer, key: &Bytes, at_us: u64) -> Option<Recor
 
 fn stored(server: &mut SimServer, key: &Bytes) -> Option<Record> {
     let (slot, shard) = (Slot::of(key), server.shard_of(Some(Slot::of(key))));
-    Record::decode(server.process.as_mut()?.units[shard].store.get_from_memory(slot, key)?).ok()
+    Record::decode(server.process.as_mut()?.units[shard].store.get_from_memory(slot, key)?.0).ok()
 }
 
 fn value_of(record: &Record) -> Option<Bytes> {

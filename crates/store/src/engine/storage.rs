@@ -32,9 +32,9 @@ impl Storage for Engine {
         }
     }
 
-    fn get_from_memory(&mut self, slot: Slot, key: &[u8]) -> Option<Bytes> {
+    fn get_from_memory(&mut self, slot: Slot, key: &[u8]) -> Option<(Bytes, Lsn)> {
         let looked = self.look(self.place(slot), KeyRef { slot, key });
-        looked.ok().map(|(record, ..)| record.unwrap_or_default())
+        looked.ok().map(|(record, lsn, _)| (record.unwrap_or_default(), lsn))
     }
 
     #[inline]

@@ -14,7 +14,7 @@ use alloc::vec::Vec;
 use bytes::{Buf, Bytes};
 use clockwise_core::{
     base::ids::{Epoch, MemberNumber},
-    protocol::message::{BodyRef, Message, MessageRef, OpId, OpRef, Stamp, Watermarks},
+    protocol::message::{BodyRef, Message, MessageRef, OpId, OpRef, Stamp, Terms, Watermarks},
     protocol::request::Ack,
     records::slot::Slot,
     records::tree::{Fingerprint, ReadProof},
@@ -31,6 +31,9 @@ const READ: u8 = 3;
 const SAME: u8 = 4;
 const ATTACHED: u8 = 5;
 const ATTACHED_ACK: u8 = 6;
+const OFFER: u8 = 7;
+const EAGER_OFFER: u8 = 8;
+const ACCEPTED: u8 = 9;
 const DECIDED: u8 = 16;
 const CHANGED: u8 = 32;
 const FORWARD_GET: u8 = 33;
@@ -45,6 +48,8 @@ const RECORD: u8 = 41;
 const READ_HEAD: u8 = 42;
 const READ_RECORD: u8 = 43;
 const READ_BY_PROOF: u8 = 44;
+/// Added to the code of a read whose answer must be on disk.
+const DURABLE: u8 = 64;
 
 /// Appends fixed-size integers, with one check of the buffer's capacity for all of them.
 macro_rules! put {
@@ -89,10 +94,15 @@ impl BatchWriter {
         let code = match message.body {
             BodyRef::Taken { durable: false } => TAKEN,
             BodyRef::Taken { durable: true } => TAKEN_DURABLY,
-            BodyRef::Overwrite { .. } => OVERWRITE,
-            BodyRef::Read { digest: Fingerprint::Digest(_), .. } => READ,
-            BodyRef::Read { digest: Fingerprint::Proof(_), .. } => READ_BY_PROOF,
-            BodyRef::DirectRead { is_whole, .. } => READ_HEAD + u8::from(is_whole),
+            BodyRef::Accepted => ACCEPTED,
+            BodyRef::Overwrite { terms: Terms::Store, .. } => OVERWRITE,
+            BodyRef::Overwrite { terms: Terms::Offer, .. } => OFFER,
+            BodyRef::Overwrite { terms: Terms::EagerOffer, .. } => EAGER_OFFER,
+            BodyRef::Read { digest: Fingerprint::Digest(_), durable, .. } => read_code(READ, durable),
+            BodyRef::Read { digest: Fingerprint::Proof(_), durable, .. } => read_code(READ_BY_PROOF, durable),
+            BodyRef::DirectRead { is_whole, durable, .. } => {
+                read_code(READ_HEAD + u8::from(is_whole), durable)
+            }
             BodyRef::Attached { .. } => ATTACHED,
             BodyRef::AttachedAck { .. } => ATTACHED_ACK,
             BodyRef::Same(_) => SAME,
@@ -104,14 +114,15 @@ impl BatchWriter {
         };
         put!(out, code, message.slot.number(), message.deadline_ms, message.time.0, message.op.0);
         match message.body {
-            BodyRef::Taken { .. } => {}
-            BodyRef::Overwrite { key, over, change, record } => {
+            BodyRef::Taken { .. } | BodyRef::Accepted => {}
+            BodyRef::Overwrite { key, over, change, record, .. } => {
                 put!(out, change, key.len() as u16, over.len() as u16, record.len() as u16);
                 [key, over, record].into_iter().for_each(|bytes| out.extend_from_slice(bytes));
             }
             BodyRef::Read {
                 key,
                 digest: Fingerprint::Digest(digest) | Fingerprint::Proof(ReadProof(digest)),
+                ..
             }
             | BodyRef::Decided { key, digest } => {
                 put!(out, digest, key.len() as u16);
@@ -147,6 +158,10 @@ impl BatchWriter {
             envelope::close(out, start, FRAME_BYTES).expect("a batch ends far below the limit");
         }
     }
+}
+
+fn read_code(code: u8, durable: bool) -> u8 {
+    if durable { code + DURABLE } else { code }
 }
 
 fn forward_code(request: OpRef<'_>) -> u8 {
@@ -221,19 +236,26 @@ macro_rules! take {
 fn take_message<'a>(epoch: Epoch, rest: &mut &'a [u8]) -> Option<MessageRef<'a>> {
     let (code, slot, deadline_ms) = (take!(rest, u8), Slot::new(take!(rest, u16))?, take!(rest, u32));
     let (time, op) = (Hlc(take!(rest, u64)), OpId(take!(rest, u64)));
+    let (kind, durable) = (code & !DURABLE, code & DURABLE != 0);
     let body = match code {
         TAKEN | TAKEN_DURABLY => BodyRef::Taken { durable: code == TAKEN_DURABLY },
-        OVERWRITE => {
+        ACCEPTED => BodyRef::Accepted,
+        OVERWRITE | OFFER | EAGER_OFFER => {
+            let terms = match code {
+                OVERWRITE => Terms::Store,
+                OFFER => Terms::Offer,
+                _ => Terms::EagerOffer,
+            };
             let (change, key, over, record) =
                 (take!(rest, u128), take!(rest, u16), take!(rest, u16), take!(rest, u16));
             let mut bytes = |length| rest.split_off(..usize::from(length));
-            BodyRef::Overwrite { change, key: bytes(key)?, over: bytes(over)?, record: bytes(record)? }
+            BodyRef::Overwrite { terms, change, key: bytes(key)?, over: bytes(over)?, record: bytes(record)? }
         }
-        READ | READ_BY_PROOF => {
+        _ if matches!(kind, READ | READ_BY_PROOF) => {
             let (bits, length) = (take!(rest, u128), take!(rest, u16));
             let digest =
-                if code == READ { Fingerprint::Digest(bits) } else { Fingerprint::Proof(ReadProof(bits)) };
-            BodyRef::Read { digest, key: rest.split_off(..usize::from(length))? }
+                if kind == READ { Fingerprint::Digest(bits) } else { Fingerprint::Proof(ReadProof(bits)) };
+            BodyRef::Read { digest, durable, key: rest.split_off(..usize::from(length))? }
         }
         DECIDED => {
             let (digest, length) = (take!(rest, u128), take!(rest, u16));
@@ -252,9 +274,13 @@ fn take_message<'a>(epoch: Epoch, rest: &mut &'a [u8]) -> Option<MessageRef<'a>>
             fence: Hlc(take!(rest, u64)),
             watermark: Hlc(take!(rest, u64)),
         }),
-        READ_HEAD | READ_RECORD => {
+        _ if matches!(kind, READ_HEAD | READ_RECORD) => {
             let length = take!(rest, u16);
-            BodyRef::DirectRead { is_whole: code == READ_RECORD, key: rest.split_off(..usize::from(length))? }
+            BodyRef::DirectRead {
+                is_whole: kind == READ_RECORD,
+                durable,
+                key: rest.split_off(..usize::from(length))?,
+            }
         }
         HEAD | RECORD => {
             let (watermark, length) = (Hlc(take!(rest, u64)), take!(rest, u16));

@@ -9,7 +9,7 @@ use super::{
     parts::{Boxed, EncodedRecord, Key, LastRecord, List, Rest, Shared, Stamped},
 };
 use crate::limits::{COUNT_RANGES, POLICY_MESSAGE_BYTES, PUBSUB_BATCH_BYTES, REPAIR_RECORDS, ROUND_STEPS};
-use alloc::{boxed::Box, sync::Arc, vec::Vec};
+use alloc::{sync::Arc, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
     base::ids::MemberNumber,
@@ -17,8 +17,8 @@ use clockwise_core::{
     limits::{DELIVERED_WRITES, REPLICAS},
     protocol::message::{
         BatchAnswer, BatchRequest, Body, Delivered, Exchange, Fitness, FitnessReport, KeyList, LayoutMessage,
-        OpId, Reach, ReadVerdict, RepairVerdict, RoundStep, Stamp, StragglerMessage, Vote, Waits, Watermarks,
-        WriteVerdict,
+        OpId, Reach, ReadVerdict, RepairVerdict, RoundStep, Stamp, StragglerMessage, Terms, Vote, Waits,
+        Watermarks, WriteVerdict,
     },
     protocol::request::{Ack, ListScope, NameFilter, Outcome, Request},
     records::tree::{Fingerprint, ReadProof},
@@ -31,14 +31,14 @@ use smallvec::SmallVec;
 // The number is the frame kind in the envelope.  Kind 35 is a batch of messages, and 76 a fragment.
 variants! {
     Body {
-        1 => Write { op: OpId, write: Shared<Write> },
+        1 => Write { op: OpId, terms: Terms, write: Shared<Write> },
         2 => WriteAck { op: OpId, verdict: WriteVerdict },
         4 => ReadAck { op: OpId, verdict: ReadVerdict },
         5 => Repair { op: Option<OpId>, key: Key, records: List<Stamped<EncodedRecord>, REPAIR_RECORDS> },
         6 => RepairAck { op: OpId, verdict: RepairVerdict },
         7 => Forward { op: OpId, request: Boxed<Request> },
         8 => ForwardAck { op: OpId, outcome: Boxed<Outcome> },
-        79 => DirectRead { op: OpId, key: Key, is_whole: bool },
+        79 => DirectRead { op: OpId, key: Key, is_whole: bool, durable: bool },
         70 => DirectReadAck { op: OpId, watermark: Hlc, is_whole: bool, record: LastRecord },
         71 => Written { op: OpId, acks: [Ack; 2], existed: bool, head: LastRecord },
         9 => Probe { op: OpId, key: Key },
@@ -77,7 +77,7 @@ variants! {
         29 => ListAck { op: OpId, list: Option<KeyList> },
         30 => Prepare { op: OpId, number: u64, watermarks: Watermarks, key: Key },
         32 => Vote { op: OpId, number: u64, vote: Vote },
-        34 => Overwrite { op: OpId, change: u128, key: Key, over: EncodedRecord, record: LastRecord },
+        34 => Overwrite { op: OpId, terms: Terms, change: u128, key: Key, over: EncodedRecord, record: LastRecord },
         36 => DiskFull,
         37 => Stopping,
         38 => Drained,
@@ -222,35 +222,22 @@ fn get_accept(reader: &mut Reader) -> Result<Body, Malformed> {
     })
 }
 
-/// Codes 0 to 3 are the flags of `Taken`: bit 0 is `durable`, bit 1 says that the token of `beaten_by` follows.
-impl Field for WriteVerdict {
-    type Value = WriteVerdict;
-
-    fn put(verdict: &WriteVerdict, out: &mut Vec<u8>) {
-        match verdict {
-            WriteVerdict::Taken { durable, beaten_by } => {
-                out.push(u8::from(*durable) | u8::from(beaten_by.is_some()) << 1);
-                if let Some(token) = beaten_by {
-                    token.encode(out);
-                }
-            }
-            WriteVerdict::TooOld => out.push(4),
-            WriteVerdict::Refused => out.push(5),
-            WriteVerdict::NoRoom => out.push(6),
-        }
+variants! {
+    Terms {
+        0 => Store,
+        1 => Offer,
+        2 => EagerOffer,
     }
+}
 
-    fn get(reader: &mut Reader) -> Result<WriteVerdict, Malformed> {
-        Ok(match reader.u8()? {
-            flags @ 0..=1 => WriteVerdict::Taken { durable: flags == 1, beaten_by: None },
-            flags @ 2..=3 => {
-                WriteVerdict::Taken { durable: flags == 3, beaten_by: Some(Box::new(Token::decode(reader)?)) }
-            }
-            4 => WriteVerdict::TooOld,
-            5 => WriteVerdict::Refused,
-            6 => WriteVerdict::NoRoom,
-            _ => return Err(Malformed),
-        })
+variants! {
+    WriteVerdict {
+        0 => Taken { durable: bool, is_beaten: bool },
+        1 => Accepted,
+        2 => Declined(above: Option<Boxed<Token>>),
+        4 => TooOld,
+        5 => Refused,
+        6 => NoRoom,
     }
 }
 

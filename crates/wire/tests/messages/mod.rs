@@ -11,7 +11,7 @@ use clockwise_core::{
     protocol::message::{
         AcceptedRecord, BallotMessage, BallotStep, Body, Delivered, KeyCursor, KeyList, LayoutMessage,
         ListEnd, Listed, Message, OpId, ProposalNumber, ReadVerdict, RepairVerdict, Stamp, StampedRecord,
-        StragglerMessage, Vote, Waits, WriteVerdict,
+        StragglerMessage, Terms, Vote, Waits, WriteVerdict,
     },
     protocol::request::{
         Ack, Basis, Explanation, Holding, Level, ListKind, ListScope, Need, Op, Outcome, ReadAnswer, Receipt,
@@ -83,7 +83,7 @@ pub fn hello(rng: &mut Rng) -> Hello {
 fn body(rng: &mut Rng, kind: u8) -> Body {
     let op = op(rng);
     match kind {
-        0 => Body::Write { op, write: write(rng).into() },
+        0 => Body::Write { op, terms: terms(rng), write: write(rng).into() },
         1 => Body::WriteAck { op, verdict: write_verdict(rng) },
         2 => Body::Read {
             op,
@@ -105,7 +105,7 @@ fn body(rng: &mut Rng, kind: u8) -> Body {
         11 => Body::NeedLayout { op: rng.bool().then_some(op) },
         12 => Body::LayoutLog(chain(rng)),
         13 => Body::Count { op, ranges: ranges(rng) },
-        14 => Body::DirectRead { op, key: key(rng), is_whole: rng.bool() },
+        14 => Body::DirectRead { op, key: key(rng), is_whole: rng.bool(), durable: rng.bool() },
         15 => Body::Ping { sent_ms: number(rng) },
         16 => Body::Hint {
             op: rng.bool().then_some(op),
@@ -184,6 +184,7 @@ fn later_body(rng: &mut Rng, op: OpId, kind: u8) -> Body {
         33 => Body::Snapshot { is_answer: rng.bool(), round: number(rng), content: bytes(rng, 200) },
         34 => Body::Overwrite {
             op,
+            terms: terms(rng),
             key: key(rng),
             over: bytes(rng, 40),
             change: rng.u128(..),
@@ -429,13 +430,18 @@ fn key_list(rng: &mut Rng, counts: bool) -> KeyList {
     }
 }
 
+fn terms(rng: &mut Rng) -> Terms {
+    [Terms::Store, Terms::Offer, Terms::EagerOffer][rng.usize(..3)]
+}
+
 fn write_verdict(rng: &mut Rng) -> WriteVerdict {
-    match rng.u8(..5) {
+    match rng.u8(..6) {
         0 => WriteVerdict::TooOld,
         1 => WriteVerdict::Refused,
         2 => WriteVerdict::NoRoom,
-        3 => WriteVerdict::Taken { durable: rng.bool(), beaten_by: None },
-        _ => WriteVerdict::Taken { durable: rng.bool(), beaten_by: Some(token(rng).into()) },
+        3 => WriteVerdict::Taken { durable: rng.bool(), is_beaten: rng.bool() },
+        4 => WriteVerdict::Accepted,
+        _ => WriteVerdict::Declined(rng.bool().then(|| token(rng).into())),
     }
 }
 

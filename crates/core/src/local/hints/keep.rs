@@ -12,9 +12,9 @@ use crate::{
     protocol::task::Requester,
     records::slot::Slot,
     records::storage::{LoadError, Refusal},
-    records::version::{Kind, SlotMeta, Write},
+    records::version::{SlotMeta, Write},
 };
-use alloc::{boxed::Box, vec::Vec};
+use alloc::vec::Vec;
 use bytes::Bytes;
 use smallvec::SmallVec;
 
@@ -70,10 +70,7 @@ impl Hints {
             }
         }
         let Some(op) = op else { return };
-        let view = after.view();
-        let beaten = write.kind == Kind::Register && view.mark > Some(write.rank());
-        let beaten_by = beaten.then(|| Box::new(view.token()));
-        let verdict = WriteVerdict::Taken { durable: cx.answers_are_durable(), beaten_by };
+        let verdict = WriteVerdict::Taken { durable: cx.answers_are_durable(), is_beaten: false };
         cx.answer(from, stored.slot, lsn, Body::WriteAck { op, verdict });
     }
 

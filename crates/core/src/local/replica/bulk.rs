@@ -1,6 +1,6 @@
 //! Fills a slot that is being rebuilt, without lookups and log entries (rule R109).
 
-use super::{Context, Current, Fate};
+use super::{Context, Current};
 use crate::{
     Knob,
     base::ids::Lsn,
@@ -38,16 +38,12 @@ pub(crate) fn append(
                     .for_each(|(key, _)| cx.store.prefetch(slot, key));
             }
             crate::slow_assert!(
-                cx.store.get_from_memory(slot, key).is_none_or(|stored| stored.is_empty()),
+                cx.store.get_from_memory(slot, key).is_none_or(|(stored, _)| stored.is_empty()),
                 "R109: only new keys are appended"
             );
             let Ok(record) = Record::decode(encoded.clone()) else { return };
             if version::amnesia(&none.record, &meta, cx.actor(), &record.seen) {
                 cx.take_incarnation(Forgets::Told);
-            }
-            if let Some((_, dot)) = record.mark {
-                let fate = if dot.actor.decides() { Fate::Decided } else { Fate::Latest };
-                cx.observe(key, record.mark, &record.seen, fate);
             }
             if !record.is_known_to(&none.record) {
                 let Ok(lsn) = cx.keep(slot, key, &before, &record) else { return };

@@ -383,7 +383,7 @@ impl Context<'_> {
 
     /// The stored form of a record, if no wait for the disk is needed. It is empty if the key has no record.
     pub(crate) fn record_in_memory(&mut self, slot: Slot, key: &[u8]) -> Option<Bytes> {
-        self.store.get_from_memory(slot, key)
+        self.store.get_from_memory(slot, key).map(|(record, _)| record)
     }
 
     /// The sums of a slot's digest tree (see [`crate::records::tree`]), if they are known.

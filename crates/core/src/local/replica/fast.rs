@@ -7,14 +7,15 @@
 //!
 //! [`Context::fast_record`] is the guard. After a [`SlowReason`] nothing has changed, and the caller takes the slow path.
 
-use super::{Context, NotedIntents, SlowReason, record::SCRATCH_BYTES};
+use super::{Context, KnownFlushes, NotedIntents, Offers, SlowReason, record::SCRATCH_BYTES};
 use crate::{
     base::copies::Copies,
     base::ids::{Lsn, MemberNumber},
     bug::Bug,
     limits::{RECORD_BYTES, TREE_DEPTH},
-    protocol::message::{Body, OpId, ReadVerdict, WriteVerdict},
-    records::tree::{self, Fingerprint, Item, Sum, SumProof},
+    protocol::message::{Body, OpId, ReadVerdict, Terms},
+    records::key::is_namespaced,
+    records::tree::{self, Fingerprint, Item, SumProof},
     records::version::{Record, RecordHeader, Write},
     records::{slot::Slot, storage::Mutation},
     time::hlc::Hlc,
@@ -33,19 +34,31 @@ const WITH_PROOF: u8 = 0xff;
 pub(crate) enum RecordUse {
     /// This server's coordinator writes, or reads with one answer. Its guard has checked the slot.
     Local,
-    /// This server's coordinator begins a sloppy quorum read, which must see every read-modify-write that was acknowledged (rule R36).
-    LocalQuorumRead,
-    /// Any other sloppy read.
-    Read,
-    /// A write of another server, with its time.
+    /// This server's coordinator begins a quorum read, which must see every read-modify-write that was acknowledged (rule R36).
+    LocalQuorumRead { is_strict: bool },
+    /// Any other read.
+    Read { is_strict: bool },
+    /// A write that was minted earlier or elsewhere, with its time.
     Write(Hlc),
 }
 
-/// The result of overwriting a record.
-pub(crate) struct Replacement {
-    pub(crate) lsn: Lsn,
-    /// What other owners need to store the same record: `over`, `change` and `record` of [`Body::Overwrite`].
-    pub(crate) parts: Option<(Bytes, u128, Bytes)>,
+/// A plain write that replaces a whole record, in the form in which owners with that record store it: see [`Body::Overwrite`].
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Overwrite {
+    pub(crate) over: Bytes,
+    pub(crate) change: u128,
+    pub(crate) record: Bytes,
+}
+
+impl Overwrite {
+    pub(crate) fn parts(&self) -> (&[u8], u128, &[u8]) {
+        (&self.over, self.change, &self.record)
+    }
+
+    #[inline]
+    pub(crate) fn into_body(self, op: OpId, terms: Terms, key: Bytes) -> Body {
+        Body::Overwrite { op, terms, key, over: self.over, change: self.change, record: self.record }
+    }
 }
 
 impl Context<'_> {
@@ -58,24 +71,34 @@ impl Context<'_> {
         usage: RecordUse,
     ) -> Result<Bytes, SlowReason> {
         self.allows_fast(slot, key, usage)?;
-        self.store.get_from_memory(slot, key).ok_or(SlowReason::NotInMemory)
+        let (record, lsn) = self.store.get_from_memory(slot, key).ok_or(SlowReason::NotInMemory)?;
+        if let RecordUse::LocalQuorumRead { is_strict: true } | RecordUse::Read { is_strict: true } = usage {
+            SlowReason::Unsynced
+                .unless(self.may_answer(lsn) || self.config.bug.is(Bug::UnsyncedCopyCounts))?;
+        }
+        Ok(record)
     }
 
     /// The part of the guard that needs no record.
     #[inline(always)]
     fn allows_fast(&mut self, slot: Slot, key: &[u8], usage: RecordUse) -> Result<(), SlowReason> {
-        if let RecordUse::Read | RecordUse::Write(_) = usage {
+        if let RecordUse::Read { .. } | RecordUse::Write(_) = usage {
             SlowReason::NotOwner.unless(self.holds(slot))?;
             SlowReason::IncompleteSlot.unless(!self.withholds(slot))?;
         }
         match usage {
             RecordUse::Local => {}
-            RecordUse::LocalQuorumRead | RecordUse::Read => {
-                SlowReason::Proposal.unless(!self.awaits_decision(slot, key, false))?;
+            RecordUse::LocalQuorumRead { is_strict } | RecordUse::Read { is_strict } => {
+                SlowReason::Proposal.unless(!self.awaits_decision(slot, key, is_strict))?;
                 SlowReason::Proposal.unless(!NotedIntents::may_delay_read(slot, key, self))?;
+                // Without its record, the key counts as older than any flush.
+                let may_be_flushed =
+                    is_namespaced(key) && KnownFlushes::may_cover(slot, key, &Record::default(), self);
+                SlowReason::Record.unless(!may_be_flushed)?;
             }
             RecordUse::Write(time) => {
                 SlowReason::Proposal.unless(!self.replica.acceptor.holds_proposal(slot, key))?;
+                SlowReason::Proposal.unless(Offers::may_check(slot, key, self))?;
                 SlowReason::Backpressure.unless(self.admits().is_ok())?;
                 let meta = self.stored_meta(slot);
                 SlowReason::Record.unless(time > meta.fence.max(meta.watermark))?;
@@ -113,20 +136,20 @@ impl Context<'_> {
         Ok(self.layout.spec().digest_key.digest_of(slot, key, seen, *mark, None))
     }
 
-    /// Answers another server's read if this replica has the same record.
+    /// Answers another server's read if this replica has the same record. With a proof that holds here, that takes no lookup.
     pub(crate) fn try_fast_read(
         &mut self,
         from: MemberNumber,
         op: OpId,
         (slot, key): (Slot, &[u8]),
         digest: Fingerprint,
+        is_strict: bool,
     ) -> Result<(), SlowReason> {
-        if self.try_proven_read(from, op, (slot, key), digest, false) {
-            return Ok(());
+        if !matches!(digest, Fingerprint::Proof(proof) if proof.confirms(slot, key, is_strict, self)) {
+            let stored = self.fast_record(slot, key, RecordUse::Read { is_strict })?;
+            let is_same = Fingerprint::Digest(self.fast_digest(slot, key, &stored)?) == digest;
+            SlowReason::Record.unless(is_same || self.config.bug.is(Bug::DigestNotCompared))?;
         }
-        let stored = self.fast_record(slot, key, RecordUse::Read)?;
-        let is_same = Fingerprint::Digest(self.fast_digest(slot, key, &stored)?) == digest;
-        SlowReason::Record.unless(is_same || self.config.bug.is(Bug::DigestNotCompared))?;
         let verdict = ReadVerdict::Same { stamp: self.stamp(slot) };
         self.send(from, Some(slot), 0, Body::ReadAck { op, verdict });
         Ok(())
@@ -140,38 +163,19 @@ impl Context<'_> {
         op: OpId,
         (slot, key): (Slot, &[u8]),
         is_whole: bool,
+        is_strict: bool,
     ) -> Result<(), SlowReason> {
-        let stored = self.fast_record(slot, key, RecordUse::Read)?;
+        let stored = self.fast_record(slot, key, RecordUse::Read { is_strict })?;
         let (record, watermark) =
             (if is_whole { stored } else { Record::head_of(stored) }, self.stamp(slot).watermark);
         self.send(from, Some(slot), 0, Body::DirectReadAck { op, watermark, is_whole, record });
         Ok(())
     }
 
-    /// Answers another server's read without a lookup, if it has a proof that holds here.
-    #[inline]
-    pub(crate) fn try_proven_read(
-        &mut self,
-        from: MemberNumber,
-        op: OpId,
-        (slot, key): (Slot, &[u8]),
-        digest: Fingerprint,
-        is_strict: bool,
-    ) -> bool {
-        let is_proven =
-            matches!(digest, Fingerprint::Proof(proof) if proof.confirms(slot, key, is_strict, self));
-        if is_proven {
-            let verdict = ReadVerdict::Same { stamp: self.stamp(slot) };
-            self.send(from, Some(slot), 0, Body::ReadAck { op, verdict });
-        }
-        is_proven
-    }
-
     /// Stores and acknowledges another server's write if it replaces the whole record.
     pub(crate) fn try_fast_write(
         &mut self,
-        from: MemberNumber,
-        op: OpId,
+        sender: (MemberNumber, OpId, Terms),
         slot: Slot,
         write: &Write,
     ) -> Result<(), SlowReason> {
@@ -179,21 +183,31 @@ impl Context<'_> {
         SlowReason::Record.unless(write.dot.actor != self.actor())?;
         let stored = self.fast_record(slot, &write.key, RecordUse::Write(write.time))?;
         let before = RecordHeader::of(&stored).ok_or(SlowReason::Record)?;
-        let replacement = self.overwrite(slot, write, &stored, &before, false).ok_or(SlowReason::Record)?;
-        self.acknowledge(from, op, slot, replacement.lsn);
+        let overwrite = self.prepare_overwrite(slot, write, &stored, &before).ok_or(SlowReason::Record)?;
+        self.try_fast_overwrite(sender, (slot, &write.key), overwrite.parts())
+    }
+
+    /// Stores and acknowledges another server's overwrite. Equal records imply that an offer is acceptable.
+    #[inline]
+    pub(crate) fn try_fast_overwrite(
+        &mut self,
+        sender: (MemberNumber, OpId, Terms),
+        (slot, key): (Slot, &[u8]),
+        parts: (&[u8], u128, &[u8]),
+    ) -> Result<(), SlowReason> {
+        let lsn = self.store_overwrite((slot, key), parts)?;
+        self.acknowledge(sender, slot, lsn, false);
         Ok(())
     }
 
-    /// Stores and acknowledges the record that a coordinator has computed, if this replica's old record equals the coordinator's.
-    pub(crate) fn try_fast_overwrite(
+    /// Stores the record that a coordinator has computed, if this replica's record is the one that it was computed from.
+    pub(crate) fn store_overwrite(
         &mut self,
-        from: MemberNumber,
-        op: OpId,
         (slot, key): (Slot, &[u8]),
         (over, change, record): (&[u8], u128, &[u8]),
-    ) -> Result<(), SlowReason> {
+    ) -> Result<Lsn, SlowReason> {
         if let [WITH_PROOF, over @ ..] = over {
-            return self.try_proven_overwrite(from, op, (slot, key), (over, change, record));
+            return self.store_proven_overwrite((slot, key), (over, change, record));
         }
         let time = Record::time_of(record).ok_or(SlowReason::Record)?;
         let stored = self.fast_record(slot, key, RecordUse::Write(time))?;
@@ -220,25 +234,21 @@ impl Context<'_> {
         };
         crate::slow_assert!(is_blind || self.is_overwritten((slot, key), &stored, record, (old, new)));
         let sums = self.tree_changed(slot, key, live, old, new);
-        let lsn = self.store.apply(slot, &[Mutation::Put { key, record, live, sums: &sums }]);
-        self.acknowledge(from, op, slot, lsn);
-        Ok(())
+        Ok(self.store.apply(slot, &[Mutation::Put { key, record, live, sums: &sums }]))
     }
 
-    /// Stores and acknowledges a coordinator's record without a lookup, if its proof holds here. Otherwise compares the records.
+    /// Stores a coordinator's record without a lookup, if its proof holds here. Otherwise compares the records.
     #[inline(never)]
-    fn try_proven_overwrite(
+    fn store_proven_overwrite(
         &mut self,
-        from: MemberNumber,
-        op: OpId,
         (slot, key): (Slot, &[u8]),
         (over, change, record): (&[u8], u128, &[u8]),
-    ) -> Result<(), SlowReason> {
+    ) -> Result<Lsn, SlowReason> {
         let (proof, over) = SumProof::decode(over).ok_or(SlowReason::Record)?;
         SlowReason::Record.unless(over.first() != Some(&WITH_PROOF))?;
         let holds = self.sums(slot).is_some_and(|sums| proof.holds_for(&sums));
         if !(holds || self.config.bug.is(Bug::SumNotCompared)) {
-            return self.try_fast_overwrite(from, op, (slot, key), (over, change, record));
+            return self.store_overwrite((slot, key), (over, change, record));
         }
         let time = Record::time_of(record).ok_or(SlowReason::Record)?;
         self.allows_fast(slot, key, RecordUse::Write(time))?;
@@ -247,59 +257,26 @@ impl Context<'_> {
         let (old, live) = (proof.item(), i8::from(has_version) - i8::from(proof.had_version));
         let new = Item::of_parts(old.digest.wrapping_add(change), has_version, new.expires_ms, time);
         let sums = self.tree_changed(slot, key, live, old, new);
-        let lsn = self.store.apply(slot, &[Mutation::Put { key, record, live, sums: &sums }]);
         self.replica.writes_without_lookup += 1;
-        self.acknowledge(from, op, slot, lsn);
-        Ok(())
+        Ok(self.store.apply(slot, &[Mutation::Put { key, record, live, sums: &sums }]))
     }
 
-    /// Whether overwrites get a proof. It costs bytes and time, which pays only if lookups may need the disk.
-    #[inline(always)]
-    fn sends_proofs(&self) -> bool {
-        self.now.mono_ms < self.replica.parked.cold_until_ms
-    }
-
-    /// Puts the proof for a record before `over`, directly after `deltas` have replaced the record. The buffer is overwritten.
+    /// Puts the proof for a record before `over`. The buffer is overwritten.
     #[cold]
     fn add_proof(
         &mut self,
-        slot: Slot,
-        (old, had_version): (Item, bool),
-        deltas: &[Sum],
+        (slot, key): (Slot, &[u8]),
+        old: (Item, bool),
         over: &mut Bytes,
         buffer: &mut Vec<u8>,
     ) {
-        let Some(proof) = self.sums(slot).and_then(|sums| SumProof::new(old, had_version, &sums, deltas))
-        else {
-            return;
-        };
+        let hash = tree::key_hash(&self.layout.spec().digest_key, key);
+        let Some(proof) = self.sums(slot).and_then(|sums| SumProof::new(old, hash, &sums)) else { return };
         buffer.clear();
         buffer.push(WITH_PROOF);
         proof.encode(buffer);
         buffer.extend_from_slice(over);
         *over = self.replica.copies.of(buffer);
-    }
-
-    /// [`Context::overwrite`] for a write that the slow path has created, if a proof can save the other owners a disk read.
-    pub(crate) fn overwrite_with_proof(
-        &mut self,
-        slot: Slot,
-        write: &Write,
-        stored: &Bytes,
-    ) -> Option<Replacement> {
-        if !self.sends_proofs()
-            || stored.is_empty()
-            || !self.has_one_dc()
-            || self.replica.acceptor.holds_proposal(slot, &write.key)
-        {
-            return None;
-        }
-        self.overwrite(slot, write, stored, &RecordHeader::of(stored)?, true)
-    }
-
-    fn acknowledge(&mut self, from: MemberNumber, op: OpId, slot: Slot, lsn: Lsn) {
-        let verdict = WriteVerdict::Taken { durable: self.answers_are_durable(), beaten_by: None };
-        self.answer(from, slot, lsn, Body::WriteAck { op, verdict });
     }
 
     /// Whether the slow path would store the same record, and change the sums as these items do.
@@ -318,55 +295,46 @@ impl Context<'_> {
             && (self.config.bug.is(Bug::SumsNotKept) || sums(items) == sums((item(old), item(&new))))
     }
 
-    /// Stores a write in place of a record, if it replaces everything that the record holds. Otherwise nothing has changed.
-    /// `shares`: also return what other owners need to store the same record.
-    pub(crate) fn overwrite(
+    /// The overwrite of a stored record by a write, if the write replaces everything that the record holds. Nothing is stored.
+    pub(crate) fn prepare_overwrite(
         &mut self,
         slot: Slot,
         write: &Write,
         stored: &Bytes,
         before: &RecordHeader,
-        shares: bool,
-    ) -> Option<Replacement> {
+    ) -> Option<Overwrite> {
         let after = before.after(write)?;
         let mut encoded = core::mem::take(&mut self.replica.scratch);
         encoded.clear();
         write.encode_alone(&after.seen, &mut encoded);
         crate::slow_assert!(is_joined(stored, write, &encoded), "the fast path gives the same record");
-        let replacement = (encoded.len() <= RECORD_BYTES).then(|| {
+        let overwrite = (encoded.len() <= RECORD_BYTES).then(|| {
             let digest_key = &self.layout.spec().digest_key;
             let item = |header| Item::of_header(digest_key, slot, &write.key, header);
             let (old, new) = (item(before), item(&after));
-            let live = i8::from(after.has_version) - i8::from(before.has_version);
-            let sums = self.tree_changed(slot, &write.key, live, old, new);
-            let put = Mutation::Put { key: &write.key, record: &encoded, live, sums: &sums };
-            let lsn = self.store.apply(slot, &[put]);
-            let change = new.digest.wrapping_sub(old.digest);
-            let mut parts = if !shares {
-                None
-            } else if before.is_lasting() && after.is_lasting() && write.lo == write.dot.counter {
-                Some((stored.slice(..before.head), change, self.replica.copies.of(&encoded)))
-            } else {
-                let length = encoded.len();
-                encoded.push(WITH_DIGEST);
-                encoded.extend_from_slice(&old.digest.to_le_bytes());
-                encoded.extend_from_slice(&stored[..before.head]);
-                let mut over = self.replica.copies.of(&encoded);
-                let record = over.split_to(length);
-                Some((over, change, record))
-            };
-            if self.sends_proofs()
-                && let Some((over, ..)) = &mut parts
-            {
-                self.add_proof(slot, (old, before.has_version), &sums, over, &mut encoded);
+            let (mut over, record) =
+                if before.is_lasting() && after.is_lasting() && write.lo == write.dot.counter {
+                    (stored.slice(..before.head), self.replica.copies.of(&encoded))
+                } else {
+                    let length = encoded.len();
+                    encoded.push(WITH_DIGEST);
+                    encoded.extend_from_slice(&old.digest.to_le_bytes());
+                    encoded.extend_from_slice(&stored[..before.head]);
+                    let mut over = self.replica.copies.of(&encoded);
+                    let record = over.split_to(length);
+                    (over, record)
+                };
+            // A proof costs bytes and time, which pays only if lookups may need the disk.
+            if self.now.mono_ms < self.replica.parked.cold_until_ms {
+                self.add_proof((slot, &write.key), (old, before.has_version), &mut over, &mut encoded);
             }
-            Replacement { lsn, parts }
+            Overwrite { over, change: new.digest.wrapping_sub(old.digest), record }
         });
         // As on the slow path: a large buffer may still contain the deleted value.
         if after.has_version || encoded.capacity() <= SCRATCH_BYTES {
             self.replica.scratch = encoded;
         }
-        replacement
+        overwrite
     }
 }
 

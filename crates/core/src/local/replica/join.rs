@@ -2,29 +2,28 @@
 //!
 //! A write is either already known, refused, or joined as a whole (rule R4). Records are joined under rule R5.
 
-use super::{Context, Current, Fate, Growth, KnownFlushes, decision};
+use super::{Context, Current, Growth, KnownFlushes, Offers, decision};
 use crate::{
     base::ids::{Lsn, MemberNumber},
     bug::Bug,
     limits::HEDGE_MS,
-    protocol::message::{Body, Fitness, OpId, ReadVerdict, RepairVerdict, StampedRecord, WriteVerdict},
+    protocol::message::{
+        Body, Fitness, OpId, ReadVerdict, RepairVerdict, StampedRecord, Terms, WriteVerdict,
+    },
     protocol::outbox::{Event, Forgets},
     protocol::request::{Level, Need},
     protocol::task::{Requester, Step},
     records::slot::Slot,
     records::storage::{Refusal, SpaceUse},
     records::tree::Fingerprint,
-    records::version::{self, Mark, Record, SlotMeta, Token, Write},
-    time::hlc::Hlc,
+    records::version::{self, Mark, Record, SlotMeta, Write},
 };
-use alloc::boxed::Box;
 
 impl Context<'_> {
     /// Applies or refuses another server's write, and sends the answer.
     pub(crate) fn take_write(
         &mut self,
-        from: MemberNumber,
-        op: OpId,
+        (from, op, terms): (MemberNumber, OpId, Terms),
         slot: Slot,
         write: &Write,
         current: Current,
@@ -34,33 +33,57 @@ impl Context<'_> {
         let has_space = self.admits_from_peer(usage)
             || self.replica.acceptor.open_proposal(&write.key).is_some_and(|it| it.dot == write.dot)
             || Growth::of(&write.key, &current.record, &write.payload).is_admitted(false, self);
-        match self.take(slot, write, current, has_space) {
-            Ok((lsn, beaten_by)) => {
-                let beaten_by = beaten_by.map(Box::new);
-                let verdict = WriteVerdict::Taken { durable: self.answers_are_durable(), beaten_by };
-                self.answer(from, slot, lsn, Body::WriteAck { op, verdict });
+        if terms != Terms::Store
+            && let Err(above) = Offers::judge(slot, write, &current.record, self)
+        {
+            if self.config.bug.is(Bug::DeclinedOfferStored) {
+                let _ = self.take(slot, write, current, has_space);
             }
+            return self.send(
+                from,
+                Some(slot),
+                0,
+                Body::WriteAck { op, verdict: WriteVerdict::Declined(above) },
+            );
+        }
+        match self.take(slot, write, current, has_space) {
+            Ok((lsn, is_beaten)) => self.acknowledge((from, op, terms), slot, lsn, is_beaten),
             Err(verdict) => {
                 // If the log or flushes are behind, `TooOld` makes the coordinator send the write again.
                 let later =
                     verdict == WriteVerdict::Refused && self.admits_for(usage) == Err(Refusal::Backlog);
-                let verdict = if later { WriteVerdict::TooOld } else { verdict };
+                let verdict = terms.refusal(if later { WriteVerdict::TooOld } else { verdict });
                 self.send(from, Some(slot), 0, Body::WriteAck { op, verdict });
             }
         }
     }
 
-    /// Joins a write if rule R4 allows it, whoever has sent it. Returns the log position that the answer relies on. If
-    /// a later plain write supersedes `write`, also returns the causal context of the record. After an error nothing was
-    /// applied.
+    /// Answers a write that is stored at this log position.
+    #[inline]
+    pub(super) fn acknowledge(
+        &mut self,
+        (from, op, terms): (MemberNumber, OpId, Terms),
+        slot: Slot,
+        lsn: Lsn,
+        is_beaten: bool,
+    ) {
+        if terms == Terms::EagerOffer && !self.may_answer(lsn) {
+            self.send(from, Some(slot), 0, Body::WriteAck { op, verdict: WriteVerdict::Accepted });
+        }
+        let verdict = WriteVerdict::Taken { durable: self.answers_are_durable(), is_beaten };
+        self.answer(from, slot, lsn, Body::WriteAck { op, verdict });
+    }
+
+    /// Joins a write if rule R4 allows it, whoever has sent it. Returns the log position that the answer relies on, and whether a later
+    /// plain write or proposal beats this plain one. After an error nothing was applied.
     pub(crate) fn take(
         &mut self,
         slot: Slot,
         write: &Write,
         mut current: Current,
         has_space: bool,
-    ) -> Result<(Lsn, Option<Token>), WriteVerdict> {
-        let meta = self.slot_meta(slot);
+    ) -> Result<(Lsn, bool), WriteVerdict> {
+        let meta = Offers::meta_of_key(slot, &write.key, self);
         if version::amnesia(&current.record, &meta, self.actor(), &write.ctx)
             || self.own_dot_unknown(&current, write, &meta)
         {
@@ -68,6 +91,7 @@ impl Context<'_> {
         }
         let mut lsn = current.lsn;
         let is_new = !current.record.seen.contains(write.dot);
+        let is_plain = write.kind == version::Kind::Register && !write.dot.actor.decides();
         if is_new || current.record.lacks_retries(write) {
             if is_new && write.time <= meta.fence.max(meta.watermark) {
                 return Err(WriteVerdict::TooOld);
@@ -75,54 +99,20 @@ impl Context<'_> {
             if !has_space {
                 return Err(WriteVerdict::Refused);
             }
-            self.observe_predecessor(write, &current.record);
+            if write.kind == version::Kind::Register {
+                let mark = if is_plain { Some(write.rank()) } else { write.cmark };
+                self.count_undone_rmws(&current.record, mark, write.has_value());
+            }
             let before = self.before(slot, &write.key, &current);
             current.record.join_write(write);
             self.config.bug.spoil_expiry(&mut current.record, write, self.now.wall_ms);
             let kept = self.keep(slot, &write.key, &before, &current.record);
             lsn = kept.map_err(|_| WriteVerdict::Refused)?;
         }
-        if write.kind != version::Kind::Register {
-            return Ok((lsn, None));
-        }
-        // A read-modify-write may have been acknowledged while this server has only its proposal. The plain write must be
-        // later than that proposal too.
-        let proposed = self.replica.acceptor.proposal_above(slot, write);
-        if proposed.is_none() && current.record.mark <= Some(write.rank()) {
-            return Ok((lsn, None));
-        }
-        if !write.dot.actor.decides() {
-            // A proposal, delete or repair that included this write may have arrived first. Then the write is not beaten (rule R40).
-            let is_known = !is_new
-                || self
-                    .replica
-                    .acceptor
-                    .open_proposal(&write.key)
-                    .is_some_and(|it| it.ctx.contains(write.dot));
-            let was_latest = is_known && self.fate_of(write).is_some_and(|fate| fate != Fate::Beaten);
-            if was_latest && !self.config.bug.is(Bug::SecondRoundUnchecked) {
-                return Ok((lsn, None));
-            }
-            self.observe_beaten(write);
-        }
-        let mut token = current.record.token();
-        token.hi = token.hi.max(proposed.unwrap_or(Hlc::ZERO));
-        Ok((lsn, Some(token)))
-    }
-
-    /// Before `write` is joined, records the [`Fate`] of the plain write that `write` replaces.
-    fn observe_predecessor(&mut self, write: &Write, record: &Record) {
-        if write.dot.actor.decides() {
-            self.observe(&write.key, write.cmark, &write.ctx, Fate::Decided);
-            return self.count_undone_rmws(record, write.cmark, write.has_value());
-        }
-        // The client of a delete learns whether there was a value, so the deleted write counts as observed.
-        if !write.has_value() && write.cmark >= record.mark {
-            self.observe(&write.key, write.cmark, &write.ctx, Fate::Latest);
-        }
-        if write.kind == version::Kind::Register {
-            self.count_undone_rmws(record, Some(write.rank()), write.has_value());
-        }
+        let is_beaten = || {
+            current.record.mark > Some(write.rank()) || Offers::proposed_time(&write.key, self) >= write.time
+        };
+        Ok((lsn, is_plain && is_beaten()))
     }
 
     /// Counts a late plain write that overwrites the results of newer read-modify-writes. A write that stand-ins have
@@ -166,7 +156,8 @@ impl Context<'_> {
         } else {
             ReadVerdict::Record(StampedRecord { stamp, record: current.encoded })
         };
-        let relies_on = if durable { current.lsn } else { Lsn(0) };
+        let relies_on =
+            if durable && !self.config.bug.is(Bug::UnsyncedCopyCounts) { current.lsn } else { Lsn(0) };
         self.answer(requester.from, slot, relies_on, Body::ReadAck { op: requester.op, verdict });
     }
 
@@ -217,7 +208,7 @@ impl Context<'_> {
         mut current: Current,
         usage: SpaceUse,
     ) -> Result<(Lsn, RepairVerdict), RepairVerdict> {
-        let meta = self.slot_meta(slot);
+        let meta = Offers::meta_of_key(slot, key, self);
         let mut changed = false;
         let mut highest = None;
         let before = self.before(slot, key, &current);
@@ -242,13 +233,6 @@ impl Context<'_> {
                 continue;
             }
             if record.mark > current.record.mark {
-                let is_decided = record.mark.is_some_and(|(_, dot)| dot.actor.decides());
-                self.observe(
-                    key,
-                    record.mark,
-                    &record.seen,
-                    if is_decided { Fate::Decided } else { Fate::Latest },
-                );
                 self.count_undone_rmws(&current.record, record.mark, !record.versions.is_empty());
             }
             current.record.join(&record);

@@ -13,7 +13,8 @@
 //! | `fast`, `slow_reason` | the fast path, its guard, and why requests leave it |
 //! | `paxos` | the Paxos acceptor: promises, and accepted proposals that are not in the records yet |
 //! | `growth` | which changes shrink collections, and may use the reserve of the disk |
-//! | `observed`, `recent` | what has become of recent plain writes; the hash table for those and for promises |
+//! | `offers` | whether an owner accepts an offered write, and the dots of its own offers |
+//! | `recent` | the hash table for promises |
 //! | `quorum` | how many answers a level needs, also by data centre |
 //! | `trees` | the sums of slots, which are counted again from time to time |
 //! | `size`, `quota` | the bytes of namespaces; their limits and their eviction |
@@ -48,8 +49,8 @@ mod growth;
 mod intents;
 mod join;
 mod names;
-mod observed;
 mod observers;
+mod offers;
 mod pinning;
 mod places;
 pub(crate) mod quota;
@@ -71,14 +72,14 @@ mod waiting;
 pub(crate) use context::{Context, Load, ShardEnv};
 
 pub(crate) use audited::report_receipt;
-pub(crate) use fast::{RecordUse, Replacement};
+pub(crate) use fast::{Overwrite, RecordUse};
 pub(crate) use flush_removal::FlushRemovals;
 pub(crate) use flushes::{FlushMarkers, KnownFlushes};
 pub(crate) use growth::{Growth, use_of_change};
 pub(crate) use intents::{NotedIntents, has_lasting_internal_keys};
 pub(crate) use names::{IndexState, KeySummary, NameIndexes};
-pub(crate) use observed::Fate;
 pub(crate) use observers::{ObservedSlots, UNCHANGED};
+pub(crate) use offers::Offers;
 pub use paxos::NamespaceReadStats;
 pub(crate) use paxos::{Leases, PROPOSALS_PER_PROMISE, Replaced, batch, decision, grace};
 pub(crate) use reader::{Cursor, Progress};
@@ -95,7 +96,6 @@ use crate::{
 };
 use alloc::vec::Vec;
 
-use observed::Observed;
 use paxos::Acceptor;
 use slot_meta::Partials;
 use trees::Trees;
@@ -114,7 +114,7 @@ pub(crate) struct Replica {
     pub(crate) acceptor: Acceptor,
     pub(crate) leases: Leases,
     awaited: DecisionWaiters,
-    observed: Observed,
+    pub(crate) offers: Offers,
     pub(crate) quotas: quota::Quotas,
     pub(crate) uses: uses::UseTracker,
     intents: NotedIntents,

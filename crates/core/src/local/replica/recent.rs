@@ -120,21 +120,6 @@ impl<V> Recent<V> {
         }
     }
 
-    /// Like [`Recent::find`], to change the entry. The entry stays in its generation.
-    #[inline]
-    pub(super) fn find_mut(&mut self, hash: u64, wanted: impl Fn(&V) -> bool) -> Option<&mut V> {
-        [&mut self.newer, &mut self.older].into_iter().find_map(|generation| {
-            let at = generation.positions(hash).find(|at| wanted(&generation.entries[*at].1))?;
-            Some(&mut generation.entries[at].1)
-        })
-    }
-
-    /// Adds an entry to the newer generation.
-    #[inline]
-    pub(super) fn push(&mut self, hash: u64, value: V) {
-        self.newer.push(hash, value);
-    }
-
     /// Replaces the newer generation's entry with this hash, or adds one.
     #[inline]
     pub(super) fn set(&mut self, hash: u64, value: V) {
@@ -173,7 +158,7 @@ mod tests {
             if recent.newer_len() == 1_000 {
                 recent.forget_older();
             }
-            recent.push(mix(number / 2, 7), number);
+            recent.newer.push(mix(number / 2, 7), number);
         }
         for number in 0..3_000 {
             let found = recent.find(mix(number / 2, 7), |value| *value == number);

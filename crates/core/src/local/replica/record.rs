@@ -38,12 +38,6 @@ impl Current {
         let record = Record::decode(found.record.clone()).map_err(|_| LoadError::Damaged)?;
         Ok(Current { record, encoded: found.record, lsn: found.lsn, probe: found.probe })
     }
-
-    /// From the stored form of a record that is in memory. `None` if it is damaged.
-    pub(crate) fn decode(encoded: Bytes) -> Option<Current> {
-        let record = Record::decode(encoded.clone()).ok()?;
-        Some(Current { record, encoded, lsn: Lsn(0), probe: Probe::default() })
-    }
 }
 
 /// A record before a change, as far as [`Context::keep`] needs it.

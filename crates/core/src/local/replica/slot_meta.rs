@@ -10,7 +10,11 @@ use crate::{
     protocol::message::{Stamp, Watermarks},
     protocol::task::Step,
     records::version::{SlotMeta, SlotState},
-    records::{slot::Slot, storage::Mutation, tree},
+    records::{
+        slot::Slot,
+        storage::{Mutation, Storage},
+        tree,
+    },
 };
 use alloc::{collections::BTreeMap, vec::Vec};
 
@@ -38,15 +42,22 @@ impl Replica {
     }
 }
 
+/// See [`Context::stored_meta`].
+#[inline]
+pub(super) fn stored_meta(slot: Slot, store: &dyn Storage) -> SlotMeta {
+    // The storage engine has verified the checksum. So metadata that cannot be decoded has another format, and its watermarks and
+    // counters are unknown. The slot counts as damaged and is rebuilt.
+    let unknown = || SlotMeta { state: SlotState::Salvaging, ..SlotMeta::default() };
+    store
+        .slot_meta(slot)
+        .map_or(SlotMeta::default(), |bytes| SlotMeta::decode(bytes).unwrap_or_else(|_| unknown()))
+}
+
 impl Context<'_> {
     /// The slot metadata as stored, without what this server remembers of the slot in its other role, as owner or
     /// as stand-in.
     pub(crate) fn stored_meta(&self, slot: Slot) -> SlotMeta {
-        // The storage engine has verified the checksum. So metadata that cannot be decoded has another format, and its watermarks and
-        // counters are unknown. The slot counts as damaged and is rebuilt.
-        let unknown = || SlotMeta { state: SlotState::Salvaging, ..SlotMeta::default() };
-        let meta = self.store.slot_meta(slot);
-        meta.map_or(SlotMeta::default(), |bytes| SlotMeta::decode(bytes).unwrap_or_else(|_| unknown()))
+        stored_meta(slot, self.store)
     }
 
     /// The slot metadata. For a slot of keys, it includes what this server remembers of the slot as a stand-in.

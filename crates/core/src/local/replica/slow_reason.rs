@@ -8,7 +8,7 @@ use core::ops::AddAssign;
 pub enum SlowReason {
     /// The request is not a read or a plain write within the size limits, or its client needs the full outcome.
     Command,
-    /// The level is strict, is by data centre, or needs another number of answers.
+    /// The level is by data centre, or needs another number of answers.
     Level,
     /// This server does not own the slot.
     NotOwner,
@@ -28,6 +28,8 @@ pub enum SlowReason {
     Queued,
     /// An accepted Paxos proposal may concern the key.
     Proposal,
+    /// A strict read has found a record that is not synced yet.
+    Unsynced,
     /// The record must be read from disk.
     NotInMemory,
     /// The record needs a join: it has siblings, retry tokens or a freed value, or differs from the coordinator's.
@@ -47,6 +49,7 @@ const LABELS: [&str; SlowReason::Record as usize + 1] = [
     "hot_key",
     "queued",
     "proposal",
+    "unsynced",
     "not_in_memory",
     "record",
 ];
@@ -79,7 +82,7 @@ impl SlowCounts {
 pub struct SlowPathStats {
     /// Requests of this server's clients.
     pub coordinator: SlowCounts,
-    /// Writes and sloppy digest reads of other coordinators.
+    /// Writes and digest reads of other coordinators.
     pub replica: SlowCounts,
 }
 

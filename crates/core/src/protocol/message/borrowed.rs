@@ -1,7 +1,7 @@
 //! The messages of the fast paths, in a form that borrows its bytes. A receiver handles them in
 //! its input buffer, without reference counts. They mean the same as the [`Message`] that they convert to.
 
-use super::{Body, Message, OpId, ReadVerdict, Stamp, Watermarks, WriteVerdict};
+use super::{Body, Message, OpId, ReadVerdict, Stamp, Terms, Watermarks, WriteVerdict};
 use crate::{
     base::ids::Epoch,
     protocol::request::{Ack, Basis, Level, Op, Outcome, Receipt, Request, RmwAnswer},
@@ -34,6 +34,8 @@ pub struct MessageRef<'a> {
 pub enum BodyRef<'a> {
     /// [`Body::Overwrite`].
     Overwrite {
+        /// Whether the write is an offer.
+        terms: Terms,
         /// The key.
         key: &'a [u8],
         /// The beginning of the old record.
@@ -48,12 +50,16 @@ pub enum BodyRef<'a> {
         /// Whether the write is on its disk.
         durable: bool,
     },
-    /// A [`Body::Read`] with a digest, whose answer need not be on disk.
+    /// [`WriteVerdict::Accepted`].
+    Accepted,
+    /// A [`Body::Read`] with a digest.
     Read {
         /// The key.
         key: &'a [u8],
         /// Stands for the coordinator's own record.
         digest: Fingerprint,
+        /// Whether the answer must be on disk.
+        durable: bool,
     },
     /// [`Body::Attached`].
     Attached {
@@ -95,6 +101,8 @@ pub enum BodyRef<'a> {
         key: &'a [u8],
         /// False: the head of the record is enough.
         is_whole: bool,
+        /// Whether the answer must be on disk.
+        durable: bool,
     },
     /// [`Body::DirectReadAck`].
     DirectReadAck {
@@ -180,19 +188,22 @@ impl Message {
     #[inline]
     pub fn borrowed(&self) -> Option<MessageRef<'_>> {
         let (&op, body) = match &self.body {
-            Body::Overwrite { op, key, over, change, record } => {
-                (op, BodyRef::Overwrite { key, over, change: *change, record })
+            Body::Overwrite { op, terms, key, over, change, record } => {
+                (op, BodyRef::Overwrite { terms: *terms, key, over, change: *change, record })
             }
-            Body::WriteAck { op, verdict: WriteVerdict::Taken { durable, beaten_by: None } } => {
+            Body::WriteAck { op, verdict: WriteVerdict::Taken { durable, is_beaten: false } } => {
                 (op, BodyRef::Taken { durable: *durable })
             }
-            Body::Read { op, key, digest: Some(digest), durable: false } => {
-                (op, BodyRef::Read { key, digest: *digest })
+            Body::WriteAck { op, verdict: WriteVerdict::Accepted } => (op, BodyRef::Accepted),
+            Body::Read { op, key, digest: Some(digest), durable } => {
+                (op, BodyRef::Read { key, digest: *digest, durable: *durable })
             }
             Body::Attached { op, watermarks, digest, write } => {
                 (op, BodyRef::Attached { watermarks: *watermarks, digest: *digest, write })
             }
-            Body::DirectRead { op, key, is_whole } => (op, BodyRef::DirectRead { key, is_whole: *is_whole }),
+            Body::DirectRead { op, key, is_whole, durable } => {
+                (op, BodyRef::DirectRead { key, is_whole: *is_whole, durable: *durable })
+            }
             Body::AttachedAck { op, number } => (op, BodyRef::AttachedAck { number: *number }),
             Body::ReadAck { op, verdict: ReadVerdict::Same { stamp } } => (op, BodyRef::Same(*stamp)),
             Body::Decided { key, number, digest } => {
@@ -224,15 +235,18 @@ impl MessageRef<'_> {
     pub fn to_message(&self) -> Message {
         let (op, copy) = (self.op, Bytes::copy_from_slice);
         let body = match self.body {
-            BodyRef::Overwrite { key, over, change, record } => {
-                Body::Overwrite { op, key: copy(key), over: copy(over), change, record: copy(record) }
+            BodyRef::Overwrite { terms, key, over, change, record } => {
+                Body::Overwrite { op, terms, key: copy(key), over: copy(over), change, record: copy(record) }
             }
             BodyRef::Taken { durable } => {
-                Body::WriteAck { op, verdict: WriteVerdict::Taken { durable, beaten_by: None } }
+                Body::WriteAck { op, verdict: WriteVerdict::Taken { durable, is_beaten: false } }
             }
-            BodyRef::DirectRead { key, is_whole } => Body::DirectRead { op, key: copy(key), is_whole },
-            BodyRef::Read { key, digest } => {
-                Body::Read { op, key: copy(key), digest: Some(digest), durable: false }
+            BodyRef::Accepted => Body::WriteAck { op, verdict: WriteVerdict::Accepted },
+            BodyRef::DirectRead { key, is_whole, durable } => {
+                Body::DirectRead { op, key: copy(key), is_whole, durable }
+            }
+            BodyRef::Read { key, digest, durable } => {
+                Body::Read { op, key: copy(key), digest: Some(digest), durable }
             }
             BodyRef::Forward { key, request, level, timeout_ms } => {
                 let request =
@@ -278,7 +292,7 @@ impl MessageRef<'_> {
             BodyRef::Changed { .. } | BodyRef::DirectReadAck { .. } | BodyRef::Written { .. } => None,
             BodyRef::Attached { write, .. } => Some((Write::short_key_of(write)?, true)),
             BodyRef::AttachedAck { .. } => None,
-            BodyRef::Taken { .. } | BodyRef::Same(_) | BodyRef::Decided { .. } => None,
+            BodyRef::Taken { .. } | BodyRef::Accepted | BodyRef::Same(_) | BodyRef::Decided { .. } => None,
         }
     }
 
@@ -296,7 +310,7 @@ impl MessageRef<'_> {
             BodyRef::Changed { reply: bytes, .. }
             | BodyRef::DirectReadAck { record: bytes, .. }
             | BodyRef::Written { head: bytes, .. } => bytes.len(),
-            BodyRef::Taken { .. } | BodyRef::Same(_) => 0,
+            BodyRef::Taken { .. } | BodyRef::Accepted | BodyRef::Same(_) => 0,
         }
     }
 }

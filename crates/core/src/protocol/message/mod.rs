@@ -28,7 +28,7 @@ pub use keys::{KeyCursor, KeyList, Listed};
 pub use layout_log::{AcceptedRecord, BallotMessage, BallotStep, LayoutMessage, ProposalNumber};
 pub use rounds::RoundStep;
 pub use straggler::{Fitness, FitnessReport, Reach, StragglerMessage, Waits};
-pub use verdicts::{ReadVerdict, RepairVerdict, Stamp, StampedRecord, WriteVerdict};
+pub use verdicts::{ReadVerdict, RepairVerdict, Stamp, StampedRecord, Terms, WriteVerdict};
 pub use vote::Vote;
 
 use crate::{
@@ -155,6 +155,8 @@ pub enum Body {
     Write {
         /// The operation.
         op: OpId,
+        /// Whether the write is an offer.
+        terms: Terms,
         /// The write; holds the key.
         write: Arc<Write>,
     },
@@ -182,6 +184,8 @@ pub enum Body {
     Overwrite {
         /// The operation.
         op: OpId,
+        /// Whether the write is an offer.
+        terms: Terms,
         /// The key.
         key: Bytes,
         /// The old record up to its value: equal prefixes imply equal records. See `replica::fast` for what may precede it.
@@ -224,6 +228,8 @@ pub enum Body {
         key: Bytes,
         /// False: the head of the record is enough.
         is_whole: bool,
+        /// Whether the answer must be on disk.
+        durable: bool,
     },
     /// The answer to a [`Body::DirectRead`].
     DirectReadAck {

@@ -32,6 +32,24 @@ pub struct StampedRecord {
     pub record: Bytes,
 }
 
+/// Under which condition an owner stores a write.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Terms {
+    /// Always: the order of the write is settled.
+    Store,
+    /// Only if the write is above all plain writes and proposals that the owner has of the key (rule R40).
+    Offer,
+    /// The same, and the coordinator wants to hear of the acceptance before the owner's sync, so that its own sync overlaps with that one.
+    EagerOffer,
+}
+
+impl Terms {
+    /// The answer to a write of which nothing was applied, for this reason.
+    pub(crate) fn refusal(self, verdict: WriteVerdict) -> WriteVerdict {
+        if self == Terms::Store { verdict } else { WriteVerdict::Declined(None) }
+    }
+}
+
 /// The answer of a replica or stand-in to a write.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum WriteVerdict {
@@ -39,10 +57,14 @@ pub enum WriteVerdict {
     Taken {
         /// Whether the write is on the receiver's disk.
         durable: bool,
-        /// If the receiver's mark is above this plain write: its context of the key. An empty context: the receiver rebuilds the slot,
-        /// and does not know its mark.
-        beaten_by: Option<Box<Token>>,
+        /// The receiver has a later plain write, or rebuilds the slot and cannot tell.
+        is_beaten: bool,
     },
+    /// The receiver has accepted an [eager offer](Terms::EagerOffer). `Taken` follows after its sync.
+    Accepted,
+    /// The receiver has refused an offer, and will never store it. The context is what the write must be above. Without one, the receiver
+    /// could not judge the offer or store it.
+    Declined(Option<Box<Token>>),
     /// Nothing was applied: the time of the write is at or below the write fence, or too many tasks wait at the
     /// replica. The coordinator sends the same write again.
     TooOld,

@@ -17,15 +17,11 @@ pub(crate) struct SumProof {
 }
 
 impl SumProof {
-    /// The proof for `old`, from the sums of its slot after `deltas` have replaced it. `None`: there was no record.
-    pub(crate) fn new(old: Item, had_version: bool, sums: &[Sum], deltas: &[Sum]) -> Option<SumProof> {
-        if old.digest == 0 {
-            return None;
-        }
-        // The first delta is that of the old record's sum.
-        let &Sum { name, value } = deltas.first()?;
-        let sum = Sum { name, value: value_of(sums, name).wrapping_sub(value) };
-        Some(SumProof { sum, digest: old.digest, had_version })
+    /// The proof for a record with this item, of which the key has this hash. `None`: there is no record.
+    pub(crate) fn new((old, had_version): (Item, bool), hash: u64, sums: &[Sum]) -> Option<SumProof> {
+        let name = old.name(hash, super::depth(sums));
+        let sum = Sum { name, value: value_of(sums, name) };
+        (old.digest != 0).then_some(SumProof { sum, digest: old.digest, had_version })
     }
 
     /// Whether a slot with these sums has the record. False also if its tree is too shallow to tell.

@@ -56,11 +56,6 @@ impl RecordHeader {
     pub(crate) fn has_value(&self, wall_ms: u64) -> bool {
         self.has_version && self.expires_ms.is_none_or(|at| at > wall_ms)
     }
-
-    /// Whether there is a value at this instant, and no read-modify-write has written it.
-    pub(crate) fn has_plain_value(&self, wall_ms: u64) -> bool {
-        self.has_value(wall_ms) && self.mark.is_none_or(|(_, dot)| !dot.actor.decides())
-    }
 }
 
 fn is_sharded_client_key(key: &[u8]) -> bool {

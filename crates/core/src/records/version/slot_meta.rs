@@ -103,6 +103,12 @@ impl SlotMeta {
         self.used = self.used.max(counter);
     }
 
+    /// An owner has offered a write with this counter, and will not store it. Another owner may have accepted it.
+    pub fn abandoned(&mut self, me: Actor, counter: u64) {
+        self.held(me, counter);
+        self.gone = self.gone.max(counter);
+    }
+
     /// This metadata, raised by the same server's metadata of the slot in its other role, as owner or as stand-in. Writes minted in the
     /// other role may exist on other servers without being visible here.
     pub fn beside(mut self, me: Actor, other: &SlotMeta) -> SlotMeta {

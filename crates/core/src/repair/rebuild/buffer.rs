@@ -16,9 +16,9 @@ use crate::{
     bug::Bug,
     local::hints::{Hints, StoredHints},
     local::replica::{Context, Current},
-    protocol::message::{Body, OpId, WriteVerdict},
+    protocol::message::{Body, OpId, Terms, WriteVerdict},
     protocol::task::{BufferTask, RebuildTask, Task},
-    records::version::{Kind, Token, Write},
+    records::version::{Kind, Write},
     records::{slot::Slot, storage::Page},
 };
 use alloc::{boxed::Box, sync::Arc};
@@ -61,12 +61,17 @@ impl Rebuilds {
             BufferTask::Incoming(from, op, write) => {
                 if !self.is_incomplete(slot) {
                     // The slot has become complete since the lookup began.
-                    return cx.look_up(slot, write.key.clone(), Task::TakeWrite(from, op, write));
+                    return cx.look_up(
+                        slot,
+                        write.key.clone(),
+                        Task::TakeWrite(from, op, Terms::Store, write),
+                    );
                 }
                 match self.admit_write(slot, stored, &write, hints, cx) {
                     Ok(lsn) => {
                         let durable = cx.answers_are_durable();
-                        let verdict = WriteVerdict::Taken { durable, beaten_by: unknown_mark(&write) };
+                        let verdict =
+                            WriteVerdict::Taken { durable, is_beaten: write.kind == Kind::Register };
                         self.queue_join(slot, write, cx);
                         cx.answer(from, slot, lsn, Body::WriteAck { op, verdict });
                     }
@@ -194,10 +199,4 @@ impl Rebuilds {
             self.on_progress(slot, cx);
         }
     }
-}
-
-/// What the acknowledgement of a plain write says instead of a mark: this server cannot tell whether the write is beaten.
-fn unknown_mark(write: &Write) -> Option<Box<Token>> {
-    let is_plain = write.kind == Kind::Register && !write.dot.actor.decides();
-    is_plain.then(|| Box::new(Token::EMPTY))
 }

@@ -58,7 +58,7 @@ impl DirectReads {
         let op = operations.insert(operation);
         self.watched.push(op);
         for (&owner, is_whole) in owners[..required].iter().zip([true, false]) {
-            let body = Body::DirectRead { op, key: key.clone(), is_whole };
+            let body = Body::DirectRead { op, key: key.clone(), is_whole, durable: request.level.strict };
             cx.send(owner, Some(slot), left_ms, body);
         }
     }
@@ -88,7 +88,7 @@ impl DirectReads {
                 Some(&next) if is_late => {
                     (read.asked, *hedged) = (read.asked + 1, *hedged + 1);
                     let key = operation.key.clone();
-                    let body = Body::DirectRead { op, key, is_whole: true };
+                    let body = Body::DirectRead { op, key, is_whole: true, durable: operation.level.strict };
                     cx.send(
                         next,
                         Some(operation.slot),
@@ -139,7 +139,8 @@ impl Operations {
         if !whole.is_whole || !other.as_ref().is_none_or(agrees) && !cx.config.bug.is(Bug::HeadsNotCompared) {
             return Err(Fallback::Repair);
         }
-        let ack = |answer: &OwnerAnswer| Ack { member: answer.from, owner: true, durable: false };
+        let durable = operation.level.strict;
+        let ack = |answer: &OwnerAnswer| Ack { member: answer.from, owner: true, durable };
         if let (Origin::Client(ticket), Detail::ValueOnly, Some(other)) =
             (operation.origin, read.detail, &other)
             && let Some(view) = Record::value_at(&whole.record, cx.now.wall_ms, || watermark)

@@ -303,11 +303,7 @@ pub(super) fn may_forward(origin: &Origin, slot: Slot, need: Need, cx: &Context<
     let is_first_hop = match origin {
         Origin::Client(_) => true,
         Origin::Peer(from, ..) => !owners.contains(from),
-        Origin::Overtaken(_)
-        | Origin::ReadPhase(_)
-        | Origin::Coalesced(_)
-        | Origin::Disputed(..)
-        | Origin::NoClient => false,
+        Origin::ReadPhase(_) | Origin::Coalesced(_) | Origin::Disputed(..) | Origin::NoClient => false,
     };
     let takes = |&owner: &MemberNumber| cx.liveness.is_live(owner) && cx.may_coordinate(slot, need, owner);
     is_first_hop && owners.iter().any(takes)

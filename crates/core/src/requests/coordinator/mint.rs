@@ -3,86 +3,89 @@
 
 use super::{
     Coordinator,
-    operation::{Again, Minted, Operation, OperationKind, Origin},
+    offer::Plan,
+    operation::{Again, Check, LocalCopy, Minted, OperationKind, Origin, WriteStage},
 };
 use crate::{
     base::ids::MemberNumber,
     bug::Bug,
     local::hints::{Hints, StoredHints},
-    local::replica::{Context, Current, Replacement},
-    protocol::message::{Body, OpId},
+    local::replica::{Context, Current, Offers},
+    protocol::message::OpId,
     protocol::request::{Basis, Rejected},
     protocol::{outbox::Forgets, task::HintTask},
     records::slot::Slot,
     records::storage::{Refusal, SpaceUse},
-    records::version::{self, Intent, MintError, MintInput, Payload, SlotMeta, Token, Write},
+    records::version::{self, Intent, MintError, MintInput, Payload, RecordHeader, SlotMeta, Token, Write},
     time::hlc::{Hlc, Residue},
 };
-use alloc::sync::Arc;
+use alloc::{boxed::Box, sync::Arc, vec::Vec};
 use bytes::Bytes;
 
-/// A write that is minted, and not stored yet.
-struct NewWrite {
-    write: Write,
-    /// The key had a live value.
-    existed: bool,
-}
-
 impl Coordinator {
-    /// Creates the write of an operation over this server's record and stores it.
+    /// Creates the first write of a line over this server's record, together with those that share its check. Offers or stores the last.
     pub(crate) fn mint_write(
         &mut self,
         op: OpId,
         slot: Slot,
         key: Bytes,
-        current: Current,
-        cx: &mut Context<'_>,
-    ) {
-        if let Some(operation) = self.operations.get(op).filter(|write| write.needs_read_phase(cx)) {
-            // A new layout was installed during the disk read. The new owners may know a higher mark.
-            let queue = operation.queue();
-            self.requeue(op, Again::Soon, cx);
-            return self.advance(&queue, cx);
-        }
-        if self.skips_second_round(op, &current.record, cx) {
-            return;
-        }
-        self.mint_over_record(op, slot, &key, current, cx);
-    }
-
-    /// Creates a write over this server's record, stores it, and sends it to the other owners.
-    pub(super) fn mint_over_record(
-        &mut self,
-        op: OpId,
-        slot: Slot,
-        key: &Bytes,
         mut current: Current,
         cx: &mut Context<'_>,
     ) {
-        let before = cx.before(slot, key, &current);
-        let meta = cx.slot_meta(slot);
-        let Some(NewWrite { write, existed }) = self.mint_over(op, slot, &meta, key, &mut current.record, cx)
-        else {
-            return;
+        let Some(plan) = self.plan_to_mint(op, cx) else { return };
+        let (before, meta) = (cx.before(slot, &key, &current), cx.slot_meta(slot));
+        let is_checked = matches!(plan, Plan::Offer(_))
+            || matches!(self.operations.in_flight(op).kind.write().check, Check::Passed(..));
+        let group = if is_checked { self.lines.group(&key, &self.operations) } else { [op].into() };
+        let mut minted = Vec::with_capacity(group.len());
+        for op in group {
+            let Some(write) = self.mint_over(op, slot, &meta, &key, &mut current.record, cx) else { break };
+            self.operations.in_flight(op).kind.write().stage = WriteStage::Replaced(Box::new(write));
+            minted.push(op);
+        }
+        let Some(op) = minted.pop() else { return };
+        let state = self.operations.in_flight(op).kind.write();
+        let WriteStage::Replaced(write) = core::mem::replace(&mut state.stage, WriteStage::Minting) else {
+            unreachable!("the stage was just set")
         };
-        let (lsn, parts) = match cx.overwrite_with_proof(slot, &write, &current.encoded) {
-            Some(Replacement { lsn, parts }) => (lsn, parts),
-            None => match cx.keep(slot, key, &before, &current.record) {
-                Ok(lsn) => (lsn, None),
-                Err(error) => return self.write_rejected(op, error.into(), cx),
-            },
-        };
-        let body = parts.map(|(over, change, record)| Body::Overwrite {
-            op,
-            key: key.clone(),
-            over,
-            change,
-            record,
-        });
-        self.offer(op, Minted { write: Arc::new(write), lsn, is_hint: false }, existed, body, cx);
+        state.followers = minted;
+        let write: Arc<Write> = write.into();
+        let header = RecordHeader::of(&current.encoded)
+            .filter(|_| write.value_bytes() <= crate::limits::SMALL_VALUE_BYTES);
+        let overwrite =
+            header.and_then(|header| cx.prepare_overwrite(slot, &write, &current.encoded, &header));
+        if let Plan::Offer(recipients) = plan {
+            if cx.config.bug.is(Bug::OfferStoredFirst) {
+                let _ = cx.keep(slot, &key, &before, &current.record);
+            }
+            return self.offer(op, recipients, write, overwrite, cx);
+        }
+        match cx.keep(slot, &key, &before, &current.record) {
+            Ok(lsn) => self.send_write(op, Minted { write, copy: LocalCopy::Record(lsn) }, overwrite, cx),
+            Err(error) => self.write_rejected(op, error.into(), cx),
+        }
+    }
+
+    /// The plan for a write whose record has been looked up. `None`: the write has ended, or begins again.
+    fn plan_to_mint(&mut self, op: OpId, cx: &mut Context<'_>) -> Option<Plan> {
+        let operation = self.operations.get_mut(op)?;
+        match operation.plan(cx) {
+            // The layout or the owners' state has changed during the disk read.
+            Plan::ReadPhase => {
+                operation.kind.write().stage = WriteStage::Waiting;
+                self.lines.resume(&operation.key, cx);
+                None
+            }
+            Plan::Waive => {
+                operation.kind.write().check = Check::Waived;
+                Some(Plan::Store)
+            }
+            plan => Some(plan),
+        }
     }
 
     /// Mints the write of an operation over `record`, the key's state in `place`: the key's slot, or its slot for hints.
+    /// The write leaves its line.
     /// `None`: the operation has ended or was requeued, and `record` is unchanged.
     fn mint_over(
         &mut self,
@@ -92,7 +95,7 @@ impl Coordinator {
         key: &Bytes,
         record: &mut version::Record,
         cx: &mut Context<'_>,
-    ) -> Option<NewWrite> {
+    ) -> Option<Write> {
         // Only an owner or a stand-in creates writes (rule R2). A new layout may have been installed during the disk read.
         let allowed = if place.keeps_hints() { cx.stands_in(place) } else { cx.owns(place) };
         if self.operations.get(op)?.deadline_ms <= cx.now.mono_ms {
@@ -104,15 +107,6 @@ impl Coordinator {
         let deletes = matches!(&self.operations.get(op)?.kind, OperationKind::Write(it) if it.payload == Payload::Delete);
         let clock =
             if ready { time_of_write(SpaceUse::of_write(!deletes), cx) } else { Err(Rejected::NotReady) };
-        let is_second =
-            |it: &Operation| matches!(&it.kind, OperationKind::Write(write) if write.minted.is_some());
-        let clock = match clock {
-            // The first round is applied, so a rejection would make the outcome unknown. The limit on operations bounds such writes.
-            Err(Rejected::Overloaded) if self.operations.get(op).is_some_and(is_second) => {
-                cx.clock.mint(cx.now).ok_or(Rejected::NotReady)
-            }
-            clock => clock,
-        };
         let clock = match clock {
             Ok(clock) => clock,
             Err(Rejected::NotReady) if self.may_wait_for_identity(op, cx) => {
@@ -125,31 +119,35 @@ impl Coordinator {
             }
         };
         let (epoch, bug, me) = (cx.layout.epoch(), cx.config.bug, cx.actor());
-        let OperationKind::Write(write) = &self.operations.expand_mut(op)?.kind else { return None };
-        let (nothing, context);
+        let write = self.operations.write(op)?;
+        let nothing = Token::EMPTY;
+        let context;
         let intent = match &write.basis {
-            Basis::Plain => {
-                nothing = Token::EMPTY;
-                Intent::Plain { learned: write.learned.as_ref().unwrap_or(&nothing) }
-            }
+            Basis::Plain => Intent::Plain {
+                learned: if let Check::Passed(_, learned) = &write.check { learned } else { &nothing },
+            },
             Basis::Causal(token) | Basis::Checked(token) => {
                 context = bug.spoil_context(token);
                 Intent::Causal(&context)
             }
         };
-        // The proposal may have been answered already, and then a plain write must win over it (rule R36).
-        let proposal = if write.basis == Basis::Plain { cx.acceptor().open_proposal(key) } else { None };
-        let clock = proposal.map_or(clock, |proposal| clock.max(proposal.rank().0.next()));
+        let clock = if write.basis == Basis::Plain {
+            clock.max(Offers::proposed_time(key, cx).next())
+        } else {
+            clock
+        };
         let payload = write.payload.clone();
         let (existed, is_empty) = (record.plain(cx.now.wall_ms).is_some(), record.versions.is_empty());
         let residue = residue(place.of_keys(), cx);
         let input = MintInput { key, me, meta, clock, residue, intent, payload, epoch };
         cx.incarnations.note_use();
         match version::mint(record, input) {
-            Ok(mut write) => {
-                cx.clock.observe(write.time, cx.now);
-                bug.spoil_counter(is_empty, &mut write, record);
-                Some(NewWrite { write, existed })
+            Ok(mut minted) => {
+                write.existed = existed;
+                cx.clock.observe(minted.time, cx.now);
+                bug.spoil_counter(is_empty, &mut minted, record);
+                self.lines.remove(key, op, &mut self.operations, cx);
+                Some(minted)
             }
             Err(error) => {
                 self.mint_failed(op, error, cx);
@@ -162,9 +160,8 @@ impl Coordinator {
     /// write for a lost slot cannot: its sender must choose a current owner.
     fn may_wait_for_identity(&self, op: OpId, cx: &Context<'_>) -> bool {
         self.operations.get(op).is_some_and(|operation| {
-            let is_new = matches!(&operation.kind, OperationKind::Write(write) if write.minted.is_none());
-            let is_brief = cx.incarnations.is_changing() && cx.owns(operation.slot);
-            is_new && (is_brief || matches!(operation.origin, Origin::Client(_)))
+            cx.incarnations.is_changing() && cx.owns(operation.slot)
+                || matches!(operation.origin, Origin::Client(_))
         })
     }
 
@@ -210,18 +207,20 @@ impl Coordinator {
             return self.write_rejected(op, Rejected::NotReady, cx);
         };
         let mut view = at.held.view();
-        if self.skips_second_round(op, &view, cx) {
-            return;
+        match self.plan_to_mint(op, cx) {
+            None => return,
+            // This server has become an owner during the disk read.
+            Some(Plan::Offer(_)) => {
+                self.requeue(op, Again::Soon, cx);
+                return;
+            }
+            Some(_) => {}
         }
-        let Some(NewWrite { write, existed }) =
-            self.mint_over(op, at.slot.hints(), &meta, &at.key, &mut view, cx)
-        else {
-            return;
-        };
+        let Some(write) = self.mint_over(op, at.slot.hints(), &meta, &at.key, &mut view, cx) else { return };
         let Some(lsn) = hints.keep_own(at, &write, cx) else {
             return self.write_rejected(op, Rejected::Overloaded, cx);
         };
-        self.offer(op, Minted { write: Arc::new(write), lsn, is_hint: true }, existed, None, cx);
+        self.send_write(op, Minted { write: Arc::new(write), copy: LocalCopy::Hint(lsn) }, None, cx);
     }
 }
 

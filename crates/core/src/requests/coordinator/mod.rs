@@ -15,7 +15,7 @@
 //! | `read`, `read_repair` | quorum reads, and the repair of replicas that are behind |
 //! | `speculative_read`, `coalesce` | reads that ask fewer owners, and reads of hot keys that share one operation |
 //! | `direct_read` | reads for which a server that is no owner asks the owners itself |
-//! | `write`, `mint`, `read_phase`, `second_round` | quorum writes |
+//! | `line`, `mint`, `offer`, `write` | quorum writes: their order, their creation, their check, and their acknowledgements |
 //! | `stand_in`, `relay`, `pending_relays` | sloppy quorums, and one copy of a write for each other data centre |
 //! | `paxos` | read-modify-writes |
 //! | `forward`, `order`, `queue` | forwarding, and the order of a client's writes |
@@ -29,9 +29,10 @@ mod direct_read;
 mod failover;
 mod fast;
 mod forward;
-mod key_map;
+mod line;
 mod list;
 mod mint;
+mod offer;
 mod operation;
 mod order;
 mod paxos;
@@ -40,15 +41,12 @@ mod proposer_rank;
 mod queries;
 mod queue;
 mod read;
-mod read_phase;
 mod read_repair;
 mod read_result;
 mod relay;
 mod resend;
-mod resent;
 mod rmw;
 mod roles;
-mod second_round;
 mod speculative_read;
 mod stand_in;
 mod write;
@@ -65,7 +63,7 @@ use crate::{
     base::ids::MemberNumber,
     bug::Bug,
     limits::{BUSY_OPERATIONS, MAX_TIMEOUT_MS, RETRY_AHEAD_MS, STORED_KEY_BYTES},
-    local::replica::{Context, SlowCounts},
+    local::replica::{Context, Offers, SlowCounts},
     protocol::request::{Op, Outcome, Rejected, Request},
     protocol::{message::OpId, task::Members},
     records::{slot::Slot, version::RetryToken},
@@ -75,12 +73,11 @@ use coalesce::CoalescedReads;
 use deferred::{DeferredRequests, may_mint_now};
 use direct_read::{DirectReads, Fallback};
 use forward::may_forward;
+use line::Lines;
 use operation::{OperationKind, Operations};
 use paxos::Paxos;
 use pending_relays::PendingRelays;
 use queue::Queues;
-use read_phase::WritesInReadPhase;
-use resent::ResentWrites;
 use roles::needs_proposer;
 use speculative_read::SpeculativeReads;
 use stand_in::{StandIns, coordinates_as_stand_in};
@@ -89,7 +86,7 @@ use stand_in::{StandIns, coordinates_as_stand_in};
 #[derive(Debug, Default)]
 pub(crate) struct Coordinator {
     operations: Operations,
-    read_phase: WritesInReadPhase,
+    lines: Lines,
     deferred: DeferredRequests,
     coalesced: CoalescedReads,
     speculative: SpeculativeReads,
@@ -107,11 +104,6 @@ pub(crate) struct Coordinator {
     hedged: u64,
     /// Messages to send again at the next tick, because the receiver was not ready.
     resends: Vec<(OpId, MemberNumber)>,
-    /// Writes that an owner has reported as beaten. Those that have ended are removed at the next tick.
-    contested: Vec<(Slot, OpId)>,
-    resent: ResentWrites,
-    /// How many writes have begun here without the fast path.
-    writes: u64,
     /// How many list operations are in flight.
     lists: usize,
     late_listers: list::LateListers,
@@ -163,8 +155,6 @@ impl Coordinator {
         self.pending_relays.tick(cx);
         self.proposer().tick(cx);
         self.batches().tick(cx);
-        self.contested_tick(cx);
-        self.resent.tick(&self.operations);
         for op in self.operations.expired(cx.now.mono_ms) {
             self.timed_out(op, cx);
         }
@@ -317,10 +307,7 @@ impl Coordinator {
                 self.dequeue(&operation.queue(), op, &outcome, cx);
             }
             OperationKind::Write(write) => {
-                self.read_phase.forget(&operation.key, op);
-                for follower in write.followers {
-                    self.write_overtaken(follower, None, cx);
-                }
+                self.write_ended(op, &operation.key, &write, &outcome, cx);
                 if write.decided.is_some() {
                     self.proposer().ended_before_commit(&operation.key, &write.results, cx);
                 }
@@ -341,7 +328,6 @@ impl Coordinator {
     fn answer_origin(&mut self, origin: Origin, outcome: Outcome, cx: &mut Context<'_>) {
         match origin {
             Origin::Client(_) | Origin::Peer(..) | Origin::NoClient => origin.reply(outcome, cx),
-            Origin::Overtaken(op) => self.overtaker_read(op, &outcome, cx),
             Origin::ReadPhase(op) => self.read_phase_ended(op, &outcome, cx),
             Origin::Coalesced(id) => {
                 if let Some(next) = self.coalesced.answer(id, &outcome, cx) {
@@ -357,13 +343,7 @@ impl Coordinator {
         let Some(operation) = self.operations.expand_mut(op) else { return };
         let required = operation.required.min(255) as u8;
         match &operation.kind {
-            OperationKind::Write(write) if write.minted.is_none() => {
-                self.write_rejected(op, Rejected::Overloaded, cx)
-            }
-            OperationKind::Write(write) => {
-                let acked = if write.second_round { 0 } else { write.acks.len().min(255) as u8 };
-                self.finish(op, Outcome::Unknown { required, acked }, cx);
-            }
+            OperationKind::Write(_) => self.write_timed_out(op, cx),
             OperationKind::Read(_) => self.read_timed_out(op, cx),
             OperationKind::Fast(_) => unreachable!("`expand_mut` expands it"),
             OperationKind::Forward(forward) if forward.to.is_empty() => {
@@ -412,11 +392,11 @@ impl Coordinator {
     }
 
     /// No queue waits for an operation that has ended, and the counts behind the limits are exact.
-    pub(crate) fn check_invariants(&self) {
+    pub(crate) fn check_invariants(&self, offers: &Offers) {
         let operations = &self.operations;
         operations.check_invariants();
         self.queues.check_invariants(operations);
-        self.read_phase.check_invariants(operations);
+        self.lines.check_invariants(operations, offers);
         self.paxos.check_invariants(operations);
         self.coalesced.check_invariants();
         self.pending_relays.check_invariants();
@@ -464,11 +444,7 @@ fn place(origin: &Origin, slot: Slot, request: &Request, cx: &Context<'_>) -> Pl
         Origin::Client(_) | Origin::Disputed(..) => Place::Elsewhere,
         // A forwarded request is not forwarded again. The two servers have different layouts, which the epochs in their messages will
         // reveal.
-        Origin::Peer(..)
-        | Origin::Overtaken(_)
-        | Origin::ReadPhase(_)
-        | Origin::Coalesced(_)
-        | Origin::NoClient => Place::Nowhere,
+        Origin::Peer(..) | Origin::ReadPhase(_) | Origin::Coalesced(_) | Origin::NoClient => Place::Nowhere,
     }
 }
 

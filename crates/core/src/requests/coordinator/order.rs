@@ -1,6 +1,6 @@
 //! Keeps the writes of a key in order, per source: this server's clients, or one other server (rule R41).
 //!
-//! Writes minted here stay in order because lookups of one key do. A write is queued if it is forwarded, if it could not be minted and must
+//! Writes minted here stay in order in the `line` of their key. A write is queued if it is forwarded, if it could not be minted and must
 //! be retried, or if an earlier write is queued. A write is forwarded only after the earlier local writes have ended, and minted here only
 //! after the earlier forwarded writes have ended.
 
@@ -45,18 +45,12 @@ impl Coordinator {
     /// at the next tick, or with [`Again::Elsewhere`] at another owner if possible. Returns how many writes were requeued.
     pub(super) fn requeue(&mut self, op: OpId, again: Again, cx: &mut Context<'_>) -> usize {
         let Some(id) = self.operations.get(op).map(Operation::queue) else { return 0 };
-        let arrival = |op: OpId| match &self.operations.get(op)?.kind {
-            OperationKind::Write(write) if write.minted.is_none() && write.results.is_empty() => {
-                Some((write.arrival, op))
-            }
-            _ => None,
-        };
-        let mut writes: Vec<(u64, OpId)> = self.operations.writes_of(&id).filter_map(arrival).collect();
-        writes.sort_unstable();
-        for &(_, op) in writes.iter().rev() {
+        let is_of_source = |op: &OpId| self.operations.get(*op).is_some_and(|it| it.origin.peer() == id.2);
+        let writes: Vec<OpId> = self.lines.iter(&id.1).filter(is_of_source).collect();
+        for &op in writes.iter().rev() {
+            self.lines.remove(&id.1, op, &mut self.operations, cx);
             let mut operation = self.operations.remove(op).expect(IN_FLIGHT);
             let OperationKind::Write(write) = operation.kind else { unreachable!("{IN_FLIGHT}") };
-            self.read_phase.forget(&operation.key, op);
             let op = match write.payload {
                 // Only a change writes a typed value, and such a write has results.
                 Payload::Value { bytes, expires_ms, .. } => {

@@ -10,7 +10,7 @@ use crate::{
     base::ids::MemberNumber,
     limits::{RELAY_BYTES, RELAY_MS, RELAY_WRITES},
     local::replica::Context,
-    protocol::message::{Body, OpId},
+    protocol::message::{Body, OpId, Terms},
     protocol::task::Members,
     records::{slot::Slot, version::Write},
 };
@@ -79,7 +79,7 @@ impl PendingRelays {
         if routes.is_empty() {
             return;
         }
-        let Some(minted) = &write.minted else { return };
+        let Some(minted) = write.minted() else { return };
         let mut silent_relays: Members = routes.iter().map(|(relay, _)| *relay).filter(waits).collect();
         silent_relays.dedup();
         let write = minted.write.clone();
@@ -142,7 +142,7 @@ fn send_directly(op: OpId, pending: &PendingWrite, cx: &mut Context<'_>) {
     down.extend(silent_relays.iter().copied().filter(lacks).filter(|&member| !cx.liveness.is_live(member)));
     if !up.is_empty() {
         // The operation has ended, so the answers change nothing.
-        cx.send_all(up, Some(*slot), 0, Body::Write { op, write: write.clone() });
+        cx.send_all(up, Some(*slot), 0, Body::Write { op, terms: Terms::Store, write: write.clone() });
     }
     hint(*slot, write, &down, |_| false, cx);
 }

@@ -7,11 +7,13 @@
 
 use super::{
     Again,
-    key_map::KeyMap,
     operation::{OperationKind, Operations, Origin, QueueId},
 };
 use crate::{
-    base::ids::MemberNumber, limits::LARGE_MESSAGE_BYTES, protocol::message::OpId, records::slot::Slot,
+    base::{ids::MemberNumber, key_map::KeyMap},
+    limits::LARGE_MESSAGE_BYTES,
+    protocol::message::OpId,
+    records::slot::Slot,
 };
 use alloc::{
     collections::{BTreeMap, VecDeque},

@@ -80,8 +80,7 @@ impl Coordinator {
         let level = operation.level;
         operation.kind.read().outstanding.push(me);
         if owner
-            && !level.strict
-            && let Ok(encoded) = cx.fast_record(slot, &key, RecordUse::Read)
+            && let Ok(encoded) = cx.fast_record(slot, &key, RecordUse::Read { is_strict: level.strict })
             && let Ok(record) = Record::decode(encoded.clone())
         {
             return self.read_own(op, record, encoded, Lsn(0), cx);
@@ -136,7 +135,7 @@ impl Coordinator {
     ) {
         let me = cx.config.me;
         let Some(operation) = self.operations.get_mut(op) else { return };
-        if operation.level.strict && !cx.may_answer(lsn) {
+        if operation.level.strict && !cx.may_answer(lsn) && !cx.config.bug.is(Bug::UnsyncedCopyCounts) {
             return cx.wait(lsn, Waiter::OwnRead(op, Box::new(record), encoded));
         }
         let (slot, read) = (operation.slot, operation.kind.read());
@@ -195,8 +194,7 @@ impl Coordinator {
         if operation.kind.read().asked {
             return;
         }
-        let is_read_phase = matches!(operation.origin, Origin::ReadPhase(_));
-        let reserve = match digest.is_some() && (!strict || is_read_phase) {
+        let reserve = match digest.is_some() {
             true => self.speculative.take_reserve((op, operation), needed, &mut others, cx),
             false => Members::new(),
         };

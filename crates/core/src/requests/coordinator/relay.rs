@@ -7,7 +7,7 @@ use crate::{
     base::ids::MemberNumber,
     limits::REPLICAS,
     local::replica::Context,
-    protocol::message::{Body, OpId},
+    protocol::message::{Body, OpId, Terms},
     protocol::task::Members,
     records::{slot::Slot, version::Write},
 };
@@ -49,7 +49,7 @@ impl Relays {
             let pass_to = same.iter().map(|(_, owner)| *owner).collect();
             cx.send(relay, Some(slot), left_ms, Body::SharedWrite { op, pass_to, write: write.clone() });
         }
-        cx.send_all(direct, Some(slot), left_ms, Body::Write { op, write });
+        cx.send_all(direct, Some(slot), left_ms, Body::Write { op, terms: Terms::Store, write });
         Relays(routes)
     }
 

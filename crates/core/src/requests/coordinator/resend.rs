@@ -3,7 +3,7 @@
 //!
 //! A server whose disk hangs still answers pings, so it does not count as down. After [`HEDGE_MS`]
 //!
-//! - a sloppy write uses stand-ins for the owners that have not answered;
+//! - a sloppy write stops waiting for its check, and uses stand-ins for the owners that have not answered;
 //! - a write goes directly to the owners that a relay should have reached;
 //! - a read that waits for this server's own disk asks the other owners;
 //! - a list of keys asks other owners;
@@ -18,7 +18,7 @@
 
 use super::{
     Again, Coordinator, Fallback, OwnerAnswer,
-    operation::{IN_FLIGHT, OperationKind},
+    operation::{Check, IN_FLIGHT, LocalCopy, OperationKind, WriteStage},
     read_repair::answers_of_others,
 };
 use crate::{
@@ -26,7 +26,7 @@ use crate::{
     bug::Bug,
     limits::{FORWARD_SILENT_MS, HEDGE_MS},
     local::replica::Context,
-    protocol::message::{Body, OpId},
+    protocol::message::{Body, OpId, Terms, WriteVerdict},
     protocol::request::{Op, Outcome, Rejected, Request},
 };
 
@@ -61,6 +61,13 @@ impl Coordinator {
     /// A member has applied nothing of an operation, because it has another layout or its link is full. `is_due`: the same
     /// message may succeed with the next tick. Otherwise the operation starts again under the member's newer layout.
     pub(crate) fn resend_later(&mut self, op: OpId, to: MemberNumber, is_due: bool, cx: &mut Context<'_>) {
+        match self.operations.write(op) {
+            Some(write) if matches!(write.stage, WriteStage::Offered(_)) => {
+                return self.write_answered(op, to, WriteVerdict::Declined(None), cx);
+            }
+            Some(write) => _ = super::take(&mut write.offered_to, to),
+            None => {}
+        }
         if !self.hand_back(op, to, Again::Soon, cx) && is_due {
             self.resends.push((op, to));
         }
@@ -79,8 +86,8 @@ impl Coordinator {
         let (slot, key, durable) = (operation.slot, operation.key.clone(), operation.level.strict);
         let left_ms = operation.deadline_ms.saturating_sub(cx.now.mono_ms).max(1) as u32;
         let body = match &operation.kind {
-            OperationKind::Write(write) if write.outstanding.contains(&to) => match &write.minted {
-                Some(minted) => Body::Write { op, write: minted.write.clone() },
+            OperationKind::Write(write) if write.outstanding.contains(&to) => match write.minted() {
+                Some(minted) => Body::Write { op, terms: Terms::Store, write: minted.write.clone() },
                 None => return,
             },
             OperationKind::Read(read) if read.outstanding.contains(&to) => {
@@ -110,38 +117,16 @@ impl Coordinator {
         operation.epoch = epoch;
         let may_create = cx.owns(operation.slot) || cx.stands_in(operation.slot);
         match &mut operation.kind {
-            // The write is decided, and will be sent to the current owners.
-            OperationKind::Write(write) if write.decided.is_some() => operation.required = required,
             // This server may no longer mint the write, so a current owner does.
-            OperationKind::Write(write) if write.minted.is_none() && !may_create => {
-                self.requeue(op, Again::Soon, cx);
-            }
-            // The write is not created yet, or its second round is being prepared. It will be created under the new
-            // layout.
-            OperationKind::Write(write) if !write.is_offered() => {
-                operation.required = required;
-            }
-            OperationKind::Write(write) if cx.config.bug.is(Bug::WriteCreatedAgain) => {
-                write.minted = None;
+            OperationKind::Write(write) if write.is_in_line() && !may_create => {
                 self.requeue(op, Again::Soon, cx);
             }
             OperationKind::Write(write) => {
                 operation.required = required;
-                if !cx.config.bug.is(Bug::OldAcksCount) {
-                    write.acks.clear();
+                // An offer keeps its id, because its verdicts hold under any layout. Other writes will be sent under the new one.
+                if write.minted().is_some() {
+                    self.send_again(op, cx);
                 }
-                write.hinted.clear();
-                write.beaten.clear();
-                // A second round still relies on the comparisons of the first.
-                if !write.second_round {
-                    write.uncompared.clear();
-                }
-                write.contested_ms = None;
-                write.refused_stand_ins.clear();
-                let (minted, existed) =
-                    (write.minted.take().expect("other writes have matched above"), write.existed);
-                let op = self.operations.rename(op);
-                self.offer(op, minted, existed, None, cx);
             }
             OperationKind::Read(read) if read.answered => {
                 self.operations.remove(op);
@@ -174,6 +159,34 @@ impl Coordinator {
                 self.finish(op, outcome, cx);
             }
         }
+    }
+
+    /// Sends a write to all owners of a new layout. Earlier acknowledgements do not count.
+    fn send_again(&mut self, op: OpId, cx: &mut Context<'_>) {
+        let op = self.operations.rename(op);
+        let operation = self.operations.in_flight(op);
+        let write = operation.kind.write();
+        if !cx.config.bug.is(Bug::OldAcksCount) {
+            write.acks.clear();
+        }
+        write.hinted.clear();
+        write.offered_to.clear();
+        write.refused_stand_ins.clear();
+        let WriteStage::Sent(mut minted) = core::mem::replace(&mut write.stage, WriteStage::Waiting) else {
+            unreachable!("the caller has checked the stage")
+        };
+        if cx.config.bug.is(Bug::WriteCreatedAgain) && write.results.is_empty() && write.followers.is_empty()
+        {
+            write.outstanding.clear();
+            self.lines.push(&operation.key, op);
+            self.requeue(op, Again::Soon, cx);
+            return;
+        }
+        // The lookup reports to the old id.
+        if minted.copy == LocalCopy::Storing {
+            minted.copy = LocalCopy::Missing;
+        }
+        self.send_write(op, minted, None, cx);
     }
 
     /// Starts a change again under a new layout, unless it may have taken effect. It keeps its start time: the margin of
@@ -259,21 +272,20 @@ impl Coordinator {
             }
             self.bypass_slow_relays(op, cx);
             let operation = self.operations.in_flight(op);
+            let waives = operation.waives_when_slow(cx);
             match &mut operation.kind {
-                // Between two rounds, a hint would carry the first round, and its acknowledgement would count for the second.
-                OperationKind::Write(write)
-                    if !operation.level.strict && write.is_offered() && !write.hedged =>
-                {
-                    write.hedged = true;
-                    let may_await_marks = !write.uncompared.is_empty() && !write.second_round;
-                    operation.hint_if_needed(op, cx);
-                    if may_await_marks {
-                        self.advance_write(op, cx);
+                OperationKind::Write(write) => match write.stage {
+                    WriteStage::Sent(_) if !operation.level.strict && !write.hedged => {
+                        write.hedged = true;
+                        operation.hint_if_needed(op, cx);
                     }
-                }
-                OperationKind::Write(write) if write.minted.is_none() && !crowded => {
-                    self.forward_parked(op, cx)
-                }
+                    WriteStage::Offered(_) => self.hedge_offer(op, cx),
+                    WriteStage::Reading if waives => {
+                        self.end_read_phase(op, &Check::Waived, cx);
+                    }
+                    WriteStage::Minting if !crowded => self.forward_parked(op, cx),
+                    _ => {}
+                },
                 OperationKind::Rmw(_) if !crowded => _ = self.hedge_delete(op, cx),
                 OperationKind::Read(read) if !read.asked && !crowded => {
                     self.hedged += 1;

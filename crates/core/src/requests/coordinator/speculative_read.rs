@@ -1,4 +1,4 @@
-//! Speculative reads: a sloppy read or a read phase asks only as many owners as it needs, and keeps the others *in reserve*. They are asked
+//! Speculative reads: a read asks only as many owners as it needs, and keeps the others *in reserve*. They are asked
 //!
 //! - immediately, if an owner that was asked fails or refuses, or if the answers differ;
 //! - after [`HEDGE_READ_SILENT_MS`], if an owner that was asked is silent: it may be stalled. The time grows with the load;

@@ -112,7 +112,7 @@ impl Operation {
         let left_ms = remaining_ms(self.deadline_ms, cx.now.mono_ms);
         let write = self.kind.write();
 
-        let Some(minted) = &write.minted else { return };
+        let Some(minted) = write.minted() else { return };
         if owners_only(level, cx) {
             return;
         }
@@ -141,7 +141,7 @@ impl Operation {
 impl WriteOp {
     /// The write is done: asks stand-ins to keep it for owners that are down and have no hint yet. No answer is awaited.
     pub(super) fn hint_down_owners(&self, slot: Slot, cx: &mut Context<'_>) {
-        let Some(minted) = &self.minted else { return };
+        let Some(minted) = self.minted() else { return };
         let lacks = |owner: &MemberNumber| {
             !cx.is_live(*owner)
                 && !self.acks.iter().any(|ack| ack.member == *owner)

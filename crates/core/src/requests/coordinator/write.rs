@@ -1,27 +1,22 @@
-//! Writes at the coordinator: creates the write, sends it to all owners, and answers when as many as required have
-//! acknowledged. If a replica reports a later plain write, `second_round` decides what follows.
+//! Writes at the coordinator, once their time is final: sends a write to all owners, and answers when as many as required have
+//! acknowledged. Before that, `line` orders the write, `mint` creates it, and `offer` checks it.
 
-use super::operation::{IN_FLIGHT, Minted, Operation, OperationKind, Origin, WriteOp};
-use super::{
-    Coordinator, enough,
-    paxos::GroupReply,
-    relay::Relays,
-    remaining_ms,
-    second_round::{MissingAnswers, awaits_marks},
+use super::operation::{
+    Check, IN_FLIGHT, LocalCopy, Minted, Operation, OperationKind, Origin, WriteOp, WriteStage,
 };
+use super::{Coordinator, enough, paxos::GroupReply, relay::Relays, remaining_ms, take as take_member};
 use crate::{
     base::ids::{Lsn, MemberNumber},
     bug::Bug,
-    local::replica::Context,
-    protocol::message::{Body, OpId, WriteVerdict},
+    local::replica::{Context, Offers, Overwrite},
+    protocol::message::{OpId, Terms, WriteVerdict},
     protocol::outbox::Event,
-    protocol::request::{Ack, Basis, Level, Need, Op, Outcome, Rejected, Reply, Request, WriteAnswer},
-    protocol::task::{Members, Task, Waiter},
-    records::version::{Payload, Token},
+    protocol::request::{Ack, Op, Outcome, Rejected, Reply, Request, WriteAnswer},
+    protocol::task::{Members, Waiter},
+    records::version::Payload,
     records::{slot::Slot, storage::SpaceUse},
 };
-use alloc::boxed::Box;
-use bytes::Bytes;
+use alloc::{boxed::Box, sync::Arc};
 use core::mem::take;
 
 impl Coordinator {
@@ -32,10 +27,8 @@ impl Coordinator {
         }
         let key = request.key.clone();
         let op = self.insert_write(origin, slot, request, cx);
-        if self.operations.get(op).is_some_and(|write| write.needs_read_phase(cx)) {
-            return self.begin_read_phase(op, cx);
-        }
-        self.look_up_for_mint(op, slot, key, cx);
+        self.lines.push(&key, op);
+        self.advance_line(&key, cx);
     }
 
     /// Adds a write to the operation table.
@@ -61,95 +54,78 @@ impl Coordinator {
                 unreachable!("only `SET` and `DEL` are begun as writes")
             }
         };
-        self.writes += 1;
-        let write = WriteOp { arrival: self.writes, ..WriteOp::new(basis, payload) };
-        let kind = OperationKind::Write(Box::new(write));
+        let kind = OperationKind::Write(Box::new(WriteOp::new(basis, payload)));
         self.operations.insert(Operation::new(origin, (slot, key), level, timeout_ms, kind, cx))
     }
 
-    /// Asks a majority for their marks.
-    fn begin_read_phase(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let operation = self.operations.in_flight(op);
-        // What a local quorum has written may be unknown to a majority of all owners.
-        let need = if operation.level.need.is_by_dc() { operation.level.need } else { Need::Quorum };
-        self.read_phase.push(&operation.key, op);
-        // A sloppy read could count stand-ins, or stop waiting for a proposal whose client has its answer.
-        let (slot, read) = (operation.slot, operation.read_request(Level { need, strict: true }, cx));
-        self.begin_read(Origin::ReadPhase(op), slot, read, cx);
-    }
-
-    /// The read phase of a strict write has ended: mints the write, or rejects it.
-    pub(super) fn read_phase_ended(&mut self, op: OpId, outcome: &Outcome, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.expand_mut(op) else { return };
-        let (slot, key) = (operation.slot, operation.key.clone());
-        let reason = match outcome {
-            Outcome::Read(answer) => {
-                let known = answer.record.token();
-                for op in self.read_phase.up_to(&key, op) {
-                    let Some(operation) = self.operations.expand_mut(op) else { continue };
-                    let write = operation.kind.write();
-                    (write.learned, write.asked) = (Some(known.clone()), Some(operation.epoch));
-                    self.look_up_for_mint(op, slot, key.clone(), cx);
-                }
-                return;
-            }
-            // Not "no quorum": a client that retries immediately would wait for just as long again.
-            Outcome::Rejected(Rejected::ReadTimeout { .. }) => Rejected::Overloaded,
-            Outcome::Rejected(reason) => *reason,
-            _ => Rejected::NotReady,
-        };
-        if self.read_phase.contains(&key, op) {
-            self.write_rejected(op, reason, cx);
-        }
-    }
-
-    /// Looks up the state over which a write is minted: an owner's record, or a stand-in's hints.
-    pub(super) fn look_up_for_mint(&mut self, op: OpId, slot: Slot, key: Bytes, cx: &mut Context<'_>) {
-        let task = if cx.owns(slot) { Task::Mint(op) } else { Task::MintAsStandIn(op) };
-        cx.look_up(slot, key, task);
-    }
-
-    /// A write could not be created. In the first round nothing was applied, so it is rejected. In the second round the
-    /// first write exists, so the outcome is unknown.
+    /// A write could not be created, so nothing was applied.
     pub(crate) fn write_rejected(&mut self, op: OpId, reason: Rejected, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.expand_mut(op) else { return };
-        let OperationKind::Write(write) = &operation.kind else { unreachable!("{IN_FLIGHT}") };
-        let outcome = match write.minted {
-            None if write.results.is_empty() => Outcome::Rejected(reason),
-            // A second round, or a write that was decided.
-            _ => operation.unknown(0),
+        let Some(write) = self.operations.write(op) else { return };
+        let outcome = match write.results.is_empty() {
+            true => Outcome::Rejected(reason),
+            // A write that was decided.
+            false => self.operations.in_flight(op).unknown(0),
         };
         self.finish(op, outcome, cx);
     }
 
-    /// The write was created and stored on this server: sends it to all owners in the present layout, and counts this
-    /// server's own copy. `overwrite`: the fast path's message for the write.
-    pub(crate) fn offer(
+    /// The deadline of a write has passed.
+    pub(super) fn write_timed_out(&mut self, op: OpId, cx: &mut Context<'_>) {
+        let write = self.operations.in_flight(op).kind.write();
+        let acked = write.acks.len();
+        match write.stage {
+            WriteStage::Offered(_) if cx.config.bug.is(Bug::OfferStoredAtDeadline) => {
+                self.offer_accepted(op, cx)
+            }
+            WriteStage::Offered(_) | WriteStage::Sent(_) => {}
+            _ => return self.write_rejected(op, Rejected::Overloaded, cx),
+        }
+        if let Some(unknown) = self.operations.get(op).map(|it| it.unknown(acked)) {
+            self.finish(op, unknown, cx);
+        }
+    }
+
+    /// A write ends without its acknowledgements. Those that it has replaced end with it.
+    pub(super) fn write_ended(
+        &mut self,
+        op: OpId,
+        key: &bytes::Bytes,
+        write: &WriteOp,
+        outcome: &Outcome,
+        cx: &mut Context<'_>,
+    ) {
+        if let WriteStage::Offered(_) = write.stage {
+            Offers::abandon(key, cx);
+            self.lines.resume(key, cx);
+        }
+        self.lines.remove(key, op, &mut self.operations, cx);
+        write.followers.iter().for_each(|follower| self.finish(*follower, outcome.clone(), cx));
+    }
+
+    /// The time of a write is final: sends it to the owners of the present layout that do not have it as an offer, and counts this
+    /// server's own copy. `overwrite`: the fast path's form of the write.
+    pub(crate) fn send_write(
         &mut self,
         op: OpId,
         minted: Minted,
-        existed: bool,
-        overwrite: Option<Body>,
+        overwrite: Option<Overwrite>,
         cx: &mut Context<'_>,
     ) {
         let operation = self.operations.in_flight(op);
-        let (slot, level) = (operation.slot, operation.level);
+        let (slot, level, me) = (operation.slot, operation.level, cx.config.me);
         let left_ms = remaining_ms(operation.deadline_ms, cx.now.mono_ms);
         let write = operation.kind.write();
-        if write.minted.is_none() {
-            write.existed = existed;
-        }
         // Under a new layout this server may no longer be the owner or stand-in that it was when it minted the write. Then no read would
         // find its copy, so the copy does not count.
-        let own = match minted.is_hint {
-            true => !level.is_owners_only() && cx.stands_in(slot),
-            false => cx.owns(slot) && !cx.withholds(slot),
+        let own = match minted.copy {
+            LocalCopy::Hint(_) => !level.is_owners_only() && cx.stands_in(slot),
+            LocalCopy::Record(_) | LocalCopy::Storing => cx.owns(slot) && !cx.withholds(slot),
+            LocalCopy::Missing => false,
         };
-        let (lsn, sent) = (minted.lsn, minted.write.clone());
-        write.minted = Some(minted);
+        let (copy, sent) = (minted.copy, minted.write.clone());
+        write.stage = WriteStage::Sent(minted);
         let owners = cx.counted_owners(slot);
-        let me = cx.config.me;
-        let up: Members = owners.iter().copied().filter(|&o| o != me && cx.liveness.is_up(o)).collect();
+        let mut up: Members = owners.iter().copied().filter(|&o| o != me && cx.liveness.is_up(o)).collect();
         write.outstanding = up.clone();
         if own {
             write.outstanding.push(me);
@@ -157,21 +133,24 @@ impl Coordinator {
         write.sent_ms = cx.now.mono_ms;
         // Usually enough owners are expected to take the write, so no stand-in is needed.
         let expected = up.iter().filter(|&&owner| cx.is_live(owner)).count() + usize::from(own);
+        up.retain(|owner| !write.offered_to.contains(owner));
         let owners_suffice = own
+            && !write.hedged
             && expected >= operation.required
             && cx.layout_record.next().is_none()
             && !level.need.is_by_dc();
-        match overwrite {
-            Some(overwrite) => cx.send_all(up, Some(slot), left_ms, overwrite),
+        match overwrite.filter(|_| cx.has_one_dc()) {
+            Some(it) => {
+                cx.send_all(up, Some(slot), left_ms, it.into_body(op, Terms::Store, sent.key.clone()))
+            }
             None => write.relays = Relays::send(up, slot, left_ms, op, sent, cx),
         }
         if !owners_suffice {
             operation.hint_if_needed(op, cx);
         }
-        if !own {
-            return self.end_if_no_quorum(op, cx);
+        if let (true, LocalCopy::Record(lsn) | LocalCopy::Hint(lsn)) = (own, copy) {
+            self.count_own(op, lsn, cx);
         }
-        self.count_own(op, lsn, cx);
         if !owners_suffice {
             self.end_if_no_quorum(op, cx);
         }
@@ -180,7 +159,7 @@ impl Coordinator {
     /// Counts this server's copy of a write, once the commit log has made it durable.
     pub(super) fn count_own(&mut self, op: OpId, lsn: Lsn, cx: &mut Context<'_>) {
         match cx.may_answer(lsn) {
-            true => self.write_acked(op, cx.config.me, cx.answers_are_durable(), None, cx),
+            true => self.write_acked(op, cx.config.me, cx.answers_are_durable(), false, cx),
             false => cx.wait(lsn, Waiter::OwnWrite(op)),
         }
     }
@@ -196,14 +175,26 @@ impl Coordinator {
         if self.pending_relays.answered(op, from) {
             return;
         }
+        if let WriteVerdict::Accepted | WriteVerdict::Taken { .. } = verdict
+            && self.operations.fast_accepted(op, from, cx)
+        {
+            if !self.lines.is_empty() {
+                self.lines.resume(&self.operations.get(op).expect(IN_FLIGHT).key, cx);
+            }
+        } else if self.operations.write(op).is_some_and(|write| matches!(write.stage, WriteStage::Offered(_)))
+        {
+            self.offer_answered(op, from, Some(&verdict), cx);
+        }
         match verdict {
-            WriteVerdict::Taken { durable, beaten_by } => {
-                self.write_acked(op, from, durable, beaten_by, cx);
+            WriteVerdict::Taken { durable, is_beaten } => self.write_acked(op, from, durable, is_beaten, cx),
+            WriteVerdict::Accepted => {}
+            // Another owner has accepted the write, so this one must take it too.
+            WriteVerdict::Declined(_) => {
+                if self.operations.write(op).is_some_and(|write| take_member(&mut write.offered_to, from)) {
+                    self.resend(op, from, cx);
+                }
             }
-            WriteVerdict::TooOld => {
-                self.resent.note(op, &mut self.operations);
-                self.resends.push((op, from));
-            }
+            WriteVerdict::TooOld => self.resends.push((op, from)),
             WriteVerdict::Refused => self.write_failed(op, from, cx),
             WriteVerdict::NoRoom => {
                 if let Some(slot) = self.slot_of(op) {
@@ -214,84 +205,67 @@ impl Coordinator {
         }
     }
 
-    /// A replica or stand-in has the write. With enough acknowledgements, replies or starts the second round.
+    /// A replica or stand-in has the write.
+    #[inline]
     pub(crate) fn write_acked(
         &mut self,
         op: OpId,
         from: MemberNumber,
         durable: bool,
-        beaten_by: Option<Box<Token>>,
+        is_beaten: bool,
         cx: &mut Context<'_>,
     ) {
-        if beaten_by.is_none()
-            && !self.may_end_beaten(op)
-            && self.operations.fast_acked(op, Ack { member: from, owner: true, durable }, cx)
-        {
+        if self.operations.fast_acked(op, Ack { member: from, owner: true, durable }, cx) {
             return;
         }
-        let Some(operation) = self.operations.expand_mut(op) else { return };
-        let slot = operation.slot;
-        let OperationKind::Write(write) = &mut operation.kind else { return };
-        let Some(at) = write.outstanding.iter().position(|&m| m == from) else { return };
-        write.outstanding.swap_remove(at);
-        let owner = cx.layout_record.holders(slot).contains(&from);
-        write.acks.push(Ack { member: from, owner, durable });
-        if let Some(token) = beaten_by
-            && write.asked.is_none()
-        {
-            if *token != Token::EMPTY {
-                learn(&mut write.learned, *token);
-                write.beaten.push(from);
-            } else if !write.second_round {
-                // An owner that rebuilds the slot answers with an empty token.
-                write.uncompared.push(from);
-            }
+        let Some(Operation { slot, level, kind: OperationKind::Write(write), .. }) =
+            self.operations.expand_mut(op)
+        else {
+            return;
+        };
+        if !take_member(&mut write.outstanding, from) {
+            return;
         }
+        take_member(&mut write.offered_to, from);
+        // A receipt with a majority of owners promises that no earlier write wins.
+        let owner =
+            cx.layout_record.holders(*slot).contains(&from) && !(is_beaten && write.check == Check::Waived);
+        if is_beaten && !cx.overlaps(*slot, level.need) {
+            cx.out.events.push(Event::BeatenBelowMajority);
+        }
+        write.acks.push(Ack { member: from, owner, durable });
         self.advance_write(op, cx);
     }
 
-    /// Answers a write, or starts its second round, if it has enough acknowledgements. Ends it if it cannot get them.
-    pub(super) fn advance_write(&mut self, op: OpId, cx: &mut Context<'_>) {
+    /// Answers a write if it has enough acknowledgements. Ends it if it cannot get them.
+    fn advance_write(&mut self, op: OpId, cx: &mut Context<'_>) {
         let operation = self.operations.in_flight(op);
         let (required, slot, level) = (operation.required, operation.slot, operation.level);
         let write = operation.kind.write();
-        if cx.tally(slot, level, acked(write, &write.acks)) < enough(required, cx) {
-            return self.end_if_no_quorum(op, cx);
+        match cx.tally(slot, level, acked(write, &write.acks)) < enough(required, cx) {
+            true => self.end_if_no_quorum(op, cx),
+            false => self.write_done(op, cx),
         }
-        if !write.uncompared.is_empty() && awaits_marks(write, slot, level, cx) {
-            return;
-        }
-        let beaten = !write.beaten.is_empty() && !write.second_round && write.basis == Basis::Plain;
-        if beaten && cx.overlaps(slot, level.need) && !cx.config.bug.is(Bug::NoSecondRound) {
-            return self.first_round_beaten(op, MissingAnswers::Await, cx);
-        }
-        if beaten {
-            cx.out.events.push(Event::BeatenBelowMajority);
-        }
-        self.write_done(op, cx);
     }
 
     /// Completes a write: replies to its client and its followers, and sends hints for owners that are down.
-    pub(super) fn write_done(&mut self, op: OpId, cx: &mut Context<'_>) {
-        if self.may_end_beaten(op) {
-            self.end_beaten_with(op, cx);
-        }
+    fn write_done(&mut self, op: OpId, cx: &mut Context<'_>) {
         let mut operation = self.operations.remove(op).expect(IN_FLIGHT);
         let write = operation.kind.write();
         for follower in take(&mut write.followers) {
-            // A receipt with only owners guarantees that no earlier write wins. A follower has that guarantee only through this write.
-            let stand_ins = write.acks.iter().any(|ack| !ack.owner);
-            if let Some(OperationKind::Write(follower)) =
-                self.operations.expand_mut(follower).map(|it| &mut it.kind)
-                && stand_ins
-            {
-                follower.first_acks.clone_from(&write.acks);
-            }
-            self.write_followed(follower, cx);
+            // A follower may have ended at its own deadline.
+            let Some(mut follower) = self.operations.remove(follower) else { continue };
+            let receipt = follower.receipt(write.acks.clone());
+            let WriteOp { stage: WriteStage::Replaced(own), existed, .. } = follower.kind.write() else {
+                unreachable!("a follower is replaced")
+            };
+            let answer =
+                WriteAnswer { time: own.time, reply: own.reply().into(), existed: *existed, receipt };
+            follower.origin.reply(Outcome::Written(answer), cx);
         }
         write.hint_down_owners(operation.slot, cx);
         self.pending_relays.keep(op, operation.slot, write, cx);
-        let Some(Minted { write: minted, .. }) = write.minted.take() else { return };
+        let minted = Arc::clone(&write.minted().expect("only a write that was sent is acknowledged").write);
         let (acks, results, existed) = (take(&mut write.acks), take(&mut write.results), write.existed);
         let answer = WriteAnswer {
             time: minted.time,
@@ -308,9 +282,14 @@ impl Coordinator {
 
     /// A replica or stand-in will not take the write.
     pub(crate) fn write_failed(&mut self, op: OpId, member: MemberNumber, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.expand_mut(op) else { return };
-        let OperationKind::Write(write) = &mut operation.kind else { return };
-        write.outstanding.retain(|m| *m != member);
+        let Some(write) = self.operations.write(op) else { return };
+        match write.stage {
+            WriteStage::Offered(_) => return self.offer_answered(op, member, None, cx),
+            WriteStage::Sent(_) => {}
+            _ => return,
+        }
+        take_member(&mut write.offered_to, member);
+        take_member(&mut write.outstanding, member);
         let hints = write.hinted.len();
         write.hinted.retain(|(stand_in, _)| *stand_in != member);
         if write.hinted.len() < hints {
@@ -329,23 +308,11 @@ impl Coordinator {
         let OperationKind::Write(write) = &operation.kind else { unreachable!("{IN_FLIGHT}") };
         let outstanding = write.outstanding.iter().map(|member| stands_for(write, *member));
         let expected = acked(write, &write.acks).chain(outstanding);
-        if write.minted.is_none() || cx.tally(slot, level, expected) >= required {
+        if cx.tally(slot, level, expected) >= required {
             return;
         }
-        let outcome = operation.unknown(if write.second_round { 0 } else { write.acks.len() });
+        let outcome = operation.unknown(write.acks.len());
         self.finish(op, outcome, cx);
-    }
-}
-
-/// Merges a replica's context into the contexts that other replicas have reported.
-fn learn(learned: &mut Option<Token>, token: Token) {
-    match learned {
-        None => *learned = Some(token),
-        Some(known) => {
-            known.seen.union(&token.seen);
-            known.mark = known.mark.max(token.mark);
-            known.hi = known.hi.max(token.hi);
-        }
     }
 }
 

@@ -120,7 +120,7 @@ fn a_leaving_link_takes_no_new_connection_and_stays_if_it_is_needed_again() {
 
 /// Whether an acknowledgement and a forwarded request leave in a batch.
 fn are_batched(links: &mut Links) -> [bool; 2] {
-    let (op, verdict) = (OpId(1), WriteVerdict::Taken { durable: false, beaten_by: None });
+    let (op, verdict) = (OpId(1), WriteVerdict::Taken { durable: false, is_beaten: false });
     let request = Box::new(Request { key: "k".into(), op: Op::Get, level: Level::SLOPPY, timeout_ms: 1 });
     [Body::WriteAck { op, verdict }, Body::Forward { op, request }].map(|body| is_batched(links, body))
 }

@@ -307,9 +307,6 @@ impl Handler<'_> {
             FastKind::Read(_) | FastKind::Typed if part >= PendingRun::FIRST_PART => {
                 return self.on_run_value(seq, part, outcome);
             }
-            FastKind::Written if part >= PendingRun::FIRST_PART => {
-                return self.on_run_delete(seq, part, outcome.acks.len());
-            }
             FastKind::Read(value) => {
                 self.driver.metrics.traffic.looked_up(value.is_some());
                 (outcome.record.len(), Some(outcome))

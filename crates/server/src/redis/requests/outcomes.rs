@@ -78,15 +78,6 @@ impl Handler<'_> {
         }
     }
 
-    /// Tells the runner at `seq` that so many owners have a delete that took the fast path.
-    #[inline(never)]
-    pub(crate) fn on_run_delete(&mut self, seq: Seq, part: u32, owners: usize) {
-        self.client.written.acknowledged(owners);
-        let Some(run) = self.client.runs.open.get_mut(&seq) else { return };
-        run.on_outcome(part, Arrival::Deleted);
-        self.advance_run(seq);
-    }
-
     /// Delivers the decision on a queued write: the write may start, or has waited for too long.
     pub(crate) fn on_admission(&mut self, admission: Admission) {
         self.client.admission = admission;

@@ -104,7 +104,7 @@ impl MeteredNamespace {
             for (name, request) in connection.advance(wall_ms) {
                 let ticket = next_ticket().with_attempt(connection.attempt_of(name));
                 open.insert(ticket.0, name);
-                world.drive(*server, 0, connection.input_of(name)(ticket, request));
+                world.drive(*server, 0, ShardInput::Request(ticket, request));
             }
             for (name, list) in connection.take_lists() {
                 let ticket = next_ticket();

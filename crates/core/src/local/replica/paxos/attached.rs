@@ -72,7 +72,6 @@ impl Context<'_> {
         prefetch(Some(&proposal.dot));
         prefetch(proposal.ctx.ranges().first());
         prefetch(proposal.key.first());
-        self.prefetch_observed(proposal);
     }
 
     /// Handles [`Body::Attached`]. `encoded`: the write as it was sent.
@@ -84,7 +83,6 @@ impl Context<'_> {
         encoded: &[u8],
     ) {
         let (Attached { watermarks, write, .. }, from) = (&attached, requester.from);
-        self.prefetch_observed(write);
         let number = write.dot.counter;
         let ballot = number - number % PROPOSALS_PER_PROMISE;
         if write.dot.actor != Actor::decider(self.layout.epoch()) {

@@ -8,8 +8,8 @@ use crate::{
     base::ids::{Dot, Lsn, MemberNumber},
     bug::Bug,
     limits::{EARLY_OWNERS, RECORD_BYTES},
-    local::replica::{Context, Current, Fate, NameIndexes, SlowReason, record::SCRATCH_BYTES, size},
-    protocol::message::{Body, StampedRecord},
+    local::replica::{Context, Current, NameIndexes, SlowReason, record::SCRATCH_BYTES, size},
+    protocol::message::{Body, StampedRecord, Terms},
     protocol::request::Level,
     protocol::task::{Members, Task},
     records::storage::{Mutation, Similarity, SpaceUse},
@@ -123,7 +123,9 @@ fn send_decided(
 ) {
     // A delete cannot be reconstructed from the record, and an owner that rebuilds the slot keeps only writes.
     let body = match has_voted && !write.has_value() {
-        true => Body::Write { op: cx.next_delivery_id(), write: Arc::new(write.clone()) },
+        true => {
+            Body::Write { op: cx.next_delivery_id(), terms: Terms::Store, write: Arc::new(write.clone()) }
+        }
         false => Body::Decided { key: write.key.clone(), number: write.dot.counter, digest },
     };
     cx.send_all(owners, Some(slot), 0, body);
@@ -252,7 +254,6 @@ fn replace_record(
         } else {
             None
         };
-        cx.observe(key, write.cmark, &write.ctx, Fate::Decided);
         let expires_ms =
             if let Payload::Value { expires_ms, .. } = write.payload { expires_ms } else { None };
         let item = Item::of_parts(digest, write.has_value(), expires_ms, write.time);
@@ -299,7 +300,7 @@ fn resized(
     let key = &write.key;
     let old = match replaced.bytes {
         0 if replaced.had_version => {
-            let stored = cx.store.get_from_memory(slot, key).ok_or(SlowReason::NotInMemory)?;
+            let (stored, _) = cx.store.get_from_memory(slot, key).ok_or(SlowReason::NotInMemory)?;
             size::of_record(key, &Record::decode(stored).or(Err(SlowReason::Record))?)
         }
         bytes => bytes,
@@ -346,7 +347,7 @@ pub(crate) fn send_last_decided(
     cx: &mut Context<'_>,
 ) {
     let body = match last_decided_write(&key, &current.record, cx) {
-        Some(write) => Body::Write { op: cx.next_delivery_id(), write: Arc::new(write) },
+        Some(write) => Body::Write { op: cx.next_delivery_id(), terms: Terms::Store, write: Arc::new(write) },
         None if current.record.is_empty() => return,
         None => {
             let record = StampedRecord { stamp: cx.stamp(slot), record: current.encoded };

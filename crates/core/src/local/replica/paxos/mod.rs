@@ -77,7 +77,7 @@ impl Acceptor {
     }
 
     /// The accepted proposal for a key, unless its decision is in the record.
-    pub(crate) fn open_proposal(&self, key: &Bytes) -> Option<&Write> {
+    pub(crate) fn open_proposal(&self, key: &[u8]) -> Option<&Write> {
         if self.proposals.len() == 0 {
             return None;
         }
@@ -100,12 +100,6 @@ impl Acceptor {
         self.proposals.of_slot_mut(slot).iter_mut().for_each(|it| it.replaces = None);
         self.batches.loaded.count_change(slot);
         self.batches.loaded.retain(|other, _, _| other != slot);
-    }
-
-    /// The time that a plain write must exceed, if it loses to a proposal that this server has accepted.
-    pub(super) fn proposal_above(&self, slot: Slot, write: &Write) -> Option<Hlc> {
-        let rank = self.proposals.get(slot, &write.key)?.write.rank();
-        (rank > write.rank()).then_some(rank.0)
     }
 
     /// Whether a key of the slot may have been decided under an earlier layout without being in this server's record. Until that is

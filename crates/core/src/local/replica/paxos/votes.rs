@@ -11,7 +11,7 @@ use crate::{
     base::ids::{Actor, Lsn, MemberNumber},
     bug::Bug,
     limits::{EARLY_OWNERS, HLC_RESERVE_MS, SETTLE_MS},
-    local::replica::{Context, Current, Fate, Growth, recent},
+    local::replica::{Context, Current, Growth, recent},
     protocol::message::{Body, StampedRecord, Vote, Watermarks},
     protocol::task::{Proposal, Requester, Step, Task, Waiter},
     records::slot::Slot,
@@ -127,9 +127,6 @@ impl Context<'_> {
             }
             Arc::clone(&accepted.write)
         });
-        if let Some(write) = &accepted {
-            self.observe(key, write.cmark, &write.ctx, Fate::Proposed);
-        }
         let accepted = if self.config.bug.is(Bug::AcceptedNotTold) { None } else { accepted };
         let record = StampedRecord { stamp: self.stamp(slot), record: current.encoded };
         self.vote((requester, slot, number), lsn, Vote::Promised { record, accepted });
@@ -198,7 +195,6 @@ impl Context<'_> {
         let previous = self.replica.acceptor.proposals.remove(slot, &write.key);
         let name = previous.as_ref().map_or_else(|| self.name_of_proposal(slot, &write.key), |it| it.name);
         let lsn = self.store_proposal(slot, &name, (write, None), i8::from(previous.is_none()));
-        self.observe(&write.key, if is_own { None } else { write.cmark }, &write.ctx, Fate::Proposed);
         let may_predate_layout = previous.as_ref().is_some_and(|it| it.may_predate_layout);
         let grace = previous.as_ref().map_or(Grace::NONE, |it| it.grace).accepted(from, write.value_bytes());
         let adopts = write.ctx.last_decided() > current.record.last_decided();
@@ -244,7 +240,6 @@ impl Context<'_> {
         }
         let name = self.name_of_proposal(slot, key);
         let lsn = self.store_proposal(slot, &name, (write, encoded), 1);
-        self.observe(key, if is_own { None } else { write.cmark }, &write.ctx, Fate::Proposed);
         let withdrawal = if is_own { Withdrawal::Remove } else { Withdrawal::Impossible };
         let replaces = Some(replaced);
         let new = Accepted::new(Arc::clone(write), name, lsn, self.now.mono_ms);
@@ -317,7 +312,6 @@ impl Context<'_> {
                 && record.mark.is_some_and(|(time, dot)| time > write.rank().0 && !dot.actor.decides())
                 && record.versions.iter().all(|version| version.kind == Kind::Register)
                 && record.last_decided().is_none_or(|dot| knows.contains(dot))
-                && !self.builds_on_beaten(write)
         };
         record.seen.is_subset(&knows)
             || proposal.repeats && record.seen_without_causal().is_subset(&knows)

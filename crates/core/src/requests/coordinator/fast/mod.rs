@@ -15,16 +15,16 @@ use super::{
     deferred::may_mint_now,
     forward::forward_target,
     mint::{residue, time_of_write},
-    operation::{ForwardOp, IN_FLIGHT, Minted, OperationKind, Origin, fast::FastState},
+    offer::{Plan, terms},
+    operation::{Check, ForwardOp, IN_FLIGHT, LocalCopy, Minted, OperationKind, Origin, fast::FastState},
     roles::needs_proposer,
     speculative_read::rank,
 };
 use crate::{
-    base::ids::{Epoch, MemberNumber},
+    base::ids::{Epoch, Lsn, MemberNumber},
     base::small_sort::SmallSort,
-    bug::Bug,
     limits::{LARGE_MESSAGE_BYTES, STORED_KEY_BYTES},
-    local::replica::{Context, Current, RecordUse, Replacement, SlowReason},
+    local::replica::{Context, Offers, Overwrite, RecordUse, SlowReason},
     protocol::message::{Body, OpId},
     protocol::request::{
         Ack, Basis, Detail, FastKind, FastOutcome, Level, Op, Outcome, ReadAnswer, Receipt, Reply, Request,
@@ -79,7 +79,7 @@ impl Coordinator {
             SlowReason::Level.unless(!level.strict && cx.needed(slot, level.need) == 1)?;
             SlowReason::NotOwner.unless(cx.tally(slot, level, iter::once(cx.config.me)) >= 1)?;
         } else {
-            SlowReason::Level.unless(!level.is_owners_only())?;
+            SlowReason::Level.unless(!level.need.is_by_dc())?;
             SlowReason::LayoutChange.unless(cx.layout_record.next().is_none())?;
             SlowReason::Backpressure.unless(self.operations.has_capacity())?;
         }
@@ -97,6 +97,7 @@ impl Coordinator {
             Access::Write(ClientRequest { origin, request, .. }) => {
                 SlowReason::NotReady.unless(may_mint_now(cx))?;
                 SlowReason::Queued.unless(!self.queues.has(&origin, slot, &request.key))?;
+                SlowReason::Queued.unless(!self.lines.has(key) && !Offers::is_open(key, cx))?;
                 SlowReason::Backpressure.unless(!cx.liveness.has_full_peer(cx.now))
             }
         }
@@ -149,9 +150,6 @@ impl Coordinator {
             Op::Delete { basis: Basis::Plain } if !needs_proposer(request, slot, cx) => {
                 self.fast_write(client, cx)
             }
-            Op::Delete { basis: Basis::Plain } if client.detail == Detail::Uncounted => {
-                self.delete_without_proposer(client, cx)
-            }
             _ => Err(SlowReason::Command),
         };
         let begun = if begun == Err(SlowReason::NotOwner) { self.fast_remote(client, cx) } else { begun };
@@ -180,7 +178,7 @@ impl Coordinator {
         }
         self.fast_guard(Access::QuorumRead, (slot, key), level, cx)?;
         let mut others = other_owners(client, cx)?;
-        let record = cx.fast_record(slot, key, RecordUse::LocalQuorumRead)?;
+        let record = cx.fast_record(slot, key, RecordUse::LocalQuorumRead { is_strict: level.strict })?;
         let digest = Some(match ReadProof::of_lookup(slot, key, &record, cx) {
             Some(proof) if RecordHeader::of(&record).is_some() => Fingerprint::Proof(proof),
             _ => Fingerprint::Digest(cx.fast_digest(slot, key, &record)?),
@@ -192,77 +190,61 @@ impl Coordinator {
         let state = FastState::Read { stamp: cx.stamp(slot) };
         let (op, left_ms) = self.operations.insert_fast(client, record, others, state, cx);
         self.speculative.watch(op, cx);
-        cx.send(others[0], Some(slot), left_ms, Body::Read { op, key: key.clone(), digest, durable: false });
+        cx.send(
+            others[0],
+            Some(slot),
+            left_ms,
+            Body::Read { op, key: key.clone(), digest, durable: level.strict },
+        );
         Ok(())
     }
 
-    /// Deletes a plain value as its proposer would, while all owners are up (rule R113).
+    /// Begins a plain write: mints it over the stored record, and offers it to the other owners.
+    fn fast_write(&mut self, client: ClientRequest<'_>, cx: &mut Context<'_>) -> Result<(), SlowReason> {
+        let ClientRequest { slot, request: Request { key, level, .. }, .. } = client;
+        self.fast_guard(Access::Write(client), (slot, key), *level, cx)?;
+        let others = match other_owners(client, cx) {
+            Ok(others) if !cx.config.bug.spoils_offers() => others,
+            others => return self.general_overwrite(client, others.err(), cx),
+        };
+        let (write, existed, overwrite) = mint_overwrite(client, cx)?;
+        Offers::open(key, write.dot, cx);
+        let state = FastState::Offered { over: overwrite.over.clone(), change: overwrite.change, existed };
+        let (op, left_ms) = self.operations.insert_fast(client, overwrite.record.clone(), others, state, cx);
+        let body = overwrite.into_body(op, terms(&others, cx), key.clone());
+        cx.send_all(Members::from(&others), Some(slot), left_ms, body);
+        Ok(())
+    }
+
+    /// Mints a plain write like [`Self::fast_write`], for a general operation. `reason`: why it is no fast one.
     #[inline(never)]
-    fn delete_without_proposer(
+    fn general_overwrite(
         &mut self,
         client: ClientRequest<'_>,
+        reason: Option<SlowReason>,
         cx: &mut Context<'_>,
     ) -> Result<(), SlowReason> {
-        let (slot, key) = (client.slot, &client.request.key);
-        self.fast_guard(Access::Write(client), (slot, key), client.request.level, cx)?;
-        let others = other_owners(client, cx)?;
-        SlowReason::Proposal.unless(!cx.acceptor().holds_proposal(slot, key))?;
-        let stored = cx.fast_record(slot, key, RecordUse::Local)?;
-        let is_plain = RecordHeader::of(&stored).is_some_and(|it| it.has_plain_value(cx.now.wall_ms));
-        SlowReason::Record.unless(is_plain || cx.config.bug.is(Bug::DecidedValueDeletedPlainly))?;
-        self.overwrite(client, stored, Ok(others), cx);
-        Ok(())
-    }
-
-    /// Begins a plain write.
-    fn fast_write(&mut self, client: ClientRequest<'_>, cx: &mut Context<'_>) -> Result<(), SlowReason> {
-        let ClientRequest { slot, request, .. } = client;
-        let (key, required) = (&request.key, request.level.need.of(cx.layout.replicas()));
-        self.fast_guard(Access::Write(client), (slot, key), request.level, cx)?;
-        let others = other_owners(client, cx);
-        SlowReason::Owners.unless(others.is_ok() || cx.live_owners(slot) >= required)?;
-        let stored = cx.fast_record(slot, key, RecordUse::Local)?;
-        self.overwrite(client, stored, others, cx);
-        Ok(())
-    }
-
-    /// Mints a plain write over a stored record, stores it, and sends it to the other owners.
-    #[inline(always)]
-    fn overwrite(
-        &mut self,
-        client: ClientRequest<'_>,
-        stored: Bytes,
-        others: Result<[MemberNumber; 2], SlowReason>,
-        cx: &mut Context<'_>,
-    ) {
-        let ClientRequest { origin, slot, request: request @ Request { key, .. }, .. } = client;
-        let mut minted = mint_overwrite(client, &stored, cx);
-        if let (Ok((_, existed, Replacement { lsn, parts })), Ok(others)) = (&mut minted, others)
-            && let Some((over, change, record)) = parts.take()
-        {
-            let state = FastState::Write { lsn: *lsn, existed: *existed, first: None };
-            let (op, left_ms) = self.operations.insert_fast(client, record.clone(), others, state, cx);
-            let body = Body::Overwrite { op, key: key.clone(), over, change, record };
-            cx.send_all(Members::from(&others), Some(slot), left_ms, body);
-            return self.count_own(op, *lsn, cx);
+        let ClientRequest { origin, slot, request, .. } = client;
+        let reason = reason.unwrap_or(SlowReason::Command);
+        reason.unless(cx.live_owners(slot) >= request.level.need.of(cx.layout.replicas()))?;
+        let recipients = match Plan::of(slot, &request.key, request.level, &Check::Due, cx) {
+            Plan::Offer(recipients) if !cx.config.bug.spoils_offers() => Some(recipients),
+            Plan::Store => None,
+            _ => return Err(reason),
+        };
+        let (write, existed, overwrite) = mint_overwrite(client, cx)?;
+        let lsn = match recipients {
+            None => cx.store_overwrite((slot, &request.key), overwrite.parts())?,
+            Some(_) => Lsn(0),
+        };
+        self.slow_path.count(reason);
+        let (op, write) = (self.insert_write(origin, slot, request.clone(), cx), Arc::new(write));
+        self.operations.in_flight(op).kind.write().existed = existed;
+        match recipients {
+            Some(recipients) => self.offer(op, recipients, write, Some(overwrite), cx),
+            None => self.send_write(op, Minted { write, copy: LocalCopy::Record(lsn) }, Some(overwrite), cx),
         }
-        self.slow_path.count(minted.as_ref().err().copied().or(others.err()).unwrap_or(SlowReason::Record));
-        let op = self.insert_write(origin, slot, request.clone(), cx);
-        if let Ok((write, existed, Replacement { lsn, parts })) = minted {
-            let body = parts.map(|(over, change, record)| Body::Overwrite {
-                op,
-                key: key.clone(),
-                over,
-                change,
-                record,
-            });
-            self.offer(op, Minted { write: Arc::new(write), lsn, is_hint: false }, existed, body, cx);
-        } else if let Some(current) = Current::decode(stored) {
-            self.mint_over_record(op, slot, key, current, cx);
-        } else {
-            // The record cannot be decoded. The slow path's lookup reports the damage.
-            self.look_up_for_mint(op, slot, key.clone(), cx);
-        }
+        Ok(())
     }
 
     /// Starts a request for a slot of other servers.
@@ -270,7 +252,7 @@ impl Coordinator {
     fn fast_remote(&mut self, client: ClientRequest<'_>, cx: &mut Context<'_>) -> Result<(), SlowReason> {
         let ClientRequest { origin, slot, request, .. } = client;
         SlowReason::NotOwner.unless(origin.peer().is_none())?;
-        SlowReason::Level.unless(!request.level.is_owners_only() && request.level.need.of(3) <= REQUIRED)?;
+        SlowReason::Level.unless(!request.level.need.is_by_dc() && request.level.need.of(3) <= REQUIRED)?;
         SlowReason::LayoutChange.unless(cx.layout_record.next().is_none())?;
         SlowReason::Backpressure.unless(self.operations.has_capacity())?;
         SlowReason::Command.unless(request.key.len() <= STORED_KEY_BYTES)?;
@@ -359,9 +341,8 @@ impl Coordinator {
 fn other_owners(client: ClientRequest<'_>, cx: &Context<'_>) -> Result<[MemberNumber; 2], SlowReason> {
     let others = cx.layout.two_other_owners(client.slot, cx.config.me).ok_or(SlowReason::Owners)?;
     // A fast outcome does not tell whether a delete has found a value.
-    let needed =
-        if matches!(client.request.op, Op::Delete { .. }) { Detail::Uncounted } else { Detail::ValueOnly };
-    SlowReason::Command.unless(client.detail == needed)?;
+    let is_delete = matches!(client.request.op, Op::Delete { .. });
+    SlowReason::Command.unless(client.detail == Detail::ValueOnly && !is_delete)?;
     SlowReason::Level.unless(client.request.level.need.of(3) == REQUIRED)?;
     SlowReason::Owners.unless(are_live(others, cx))?;
     Ok(others)
@@ -371,13 +352,13 @@ fn are_live(others: [MemberNumber; 2], cx: &Context<'_>) -> bool {
     others.iter().all(|other| cx.liveness.is_live(*other))
 }
 
-/// Mints and stores a plain write that replaces the whole record. Also returns whether the key had a value.
-#[inline]
+/// Mints a plain write that replaces the whole record, and stores nothing. Also returns whether the key had a value.
+#[inline(always)]
 fn mint_overwrite(
     ClientRequest { slot, request, .. }: ClientRequest<'_>,
-    stored: &Bytes,
     cx: &mut Context<'_>,
-) -> Result<(Write, bool, Replacement), SlowReason> {
+) -> Result<(Write, bool, Overwrite), SlowReason> {
+    let stored = &cx.fast_record(slot, &request.key, RecordUse::Local)?;
     let (payload, usage) = match &request.op {
         Op::Set { value, expires_ms, .. } => {
             (Payload::Value { bytes: value.clone(), expires_ms: *expires_ms, typed: false }, SpaceUse::Data)
@@ -385,6 +366,7 @@ fn mint_overwrite(
         _ => (Payload::Delete, SpaceUse::Delete),
     };
     SlowReason::Proposal.unless(!cx.acceptor().holds_proposal(slot, &request.key))?;
+    SlowReason::Proposal.unless(Offers::may_check(slot, &request.key, cx))?;
     let before = RecordHeader::of(stored).ok_or(SlowReason::Record)?;
     let clock = time_of_write(usage, cx).or(Err(SlowReason::Backpressure))?;
     let (me, meta, epoch) = (cx.actor(), cx.slot_meta(slot), cx.layout.epoch());
@@ -393,8 +375,7 @@ fn mint_overwrite(
     let input = MintInput { key: &request.key, me, meta: &meta, clock, residue, intent, payload, epoch };
     let write = before.mint(input).ok_or(SlowReason::Record)?;
     cx.clock.observe(write.time, cx.now);
-    let shares = cx.has_one_dc();
-    let replacement = cx.overwrite(slot, &write, stored, &before, shares).ok_or(SlowReason::Record)?;
+    let overwrite = cx.prepare_overwrite(slot, &write, stored, &before).ok_or(SlowReason::Record)?;
     cx.incarnations.note_use();
-    Ok((write, before.has_value(cx.now.wall_ms), replacement))
+    Ok((write, before.has_value(cx.now.wall_ms), overwrite))
 }

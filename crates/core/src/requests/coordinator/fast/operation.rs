@@ -1,16 +1,17 @@
 //! Fast operations: plain writes and reads that need two of three healthy owners. They keep the stored form of the record,
 //! allocate nothing for small values, and end with a [`FastOutcome`].
 //!
-//! Only the expected answers are handled here: "taken" for a write, "same digest" for a read. Any other answer, a slow owner, the deadline
+//! Only the expected answers are handled here: "accepted" and "taken" for a write, "same digest" for a read. Any other answer, a slow owner, the deadline
 //! or a new layout converts (*expands*) the operation into the equivalent slow-path operation.
 
 use super::{ClientRequest, are_live};
 use crate::{
     base::ids::MemberNumber,
     bug::Bug,
-    local::replica::Context,
+    local::replica::{Context, Offers},
     protocol::message::{Body, OpId, Stamp},
     protocol::request::{Ack, FastKind, FastOutcome},
+    protocol::task::Waiter,
     records::version::Record,
     requests::coordinator::{
         deadline_ms,
@@ -52,10 +53,31 @@ impl Operations {
         (op, remaining_ms(deadline_ms, cx.now.mono_ms))
     }
 
+    /// An owner has accepted an offer, so this server stores the write. False: nothing has changed, and the answer takes the slow path.
+    #[inline]
+    pub(crate) fn fast_accepted(&mut self, op: OpId, from: MemberNumber, cx: &mut Context<'_>) -> bool {
+        let Some(Operation { key, slot, kind: OperationKind::Fast(fast), .. }) = self.get_mut(op) else {
+            return false;
+        };
+        let FastState::Offered { ref over, change, existed } = fast.state else { return fast.is_write() };
+        if !fast.others.contains(&from) {
+            return false;
+        }
+        let Ok(lsn) = cx.store_overwrite((*slot, key), (over, change, &fast.record)) else { return false };
+        Offers::close(key, cx);
+        let mut first = None;
+        match cx.may_answer(lsn) {
+            true => first = Some(Ack { member: fast.me, owner: true, durable: cx.answers_are_durable() }),
+            false => cx.wait(lsn, Waiter::OwnWrite(op)),
+        }
+        fast.state = FastState::Stored { lsn, existed, first };
+        true
+    }
+
     /// An owner has acknowledged a write. False: nothing has changed, and the acknowledgement takes the slow path.
     pub(crate) fn fast_acked(&mut self, op: OpId, ack: Ack, cx: &mut Context<'_>) -> bool {
         let Some((origin, fast)) = self.fast(op) else { return false };
-        let FastState::Write { first, existed, .. } = &mut fast.state else { return false };
+        let FastState::Stored { first, existed, .. } = &mut fast.state else { return false };
         let is_owner = ack.member == fast.me || fast.others.contains(&ack.member);
         if !is_owner || first.is_some_and(|first| first.member == ack.member) {
             return false;
@@ -98,17 +120,22 @@ impl Operations {
         theirs: &Stamp,
         cx: &mut Context<'_>,
     ) -> bool {
-        let Some((&Origin::Client(ticket), fast)) = self.fast(op) else { return false };
+        let Some(Operation {
+            origin: Origin::Client(ticket), level, kind: OperationKind::Fast(fast), ..
+        }) = self.get_mut(op)
+        else {
+            return false;
+        };
         let FastState::Read { stamp } = &fast.state else { return false };
         if from != fast.others[0] {
             return false;
         }
         let watermark = || stamp.watermark.max(theirs.watermark);
         let Some(view) = Record::value_at(&fast.record, cx.now.wall_ms, watermark) else { return false };
-        let acks = [fast.me, from].map(|member| Ack { member, owner: true, durable: false });
+        let acks = [fast.me, from].map(|member| Ack { member, owner: true, durable: level.strict });
         let record = core::mem::take(&mut fast.record);
         let kind = FastKind::of_read(view);
-        cx.out.fast_replies.push((ticket, FastOutcome { record, acks, kind }));
+        cx.out.fast_replies.push((*ticket, FastOutcome { record, acks, kind }));
         self.remove(op);
         true
     }

@@ -1,8 +1,9 @@
 //! The state of a fast operation, and its conversion into the equivalent slow-path operation.
 
-use super::{Minted, Operation, OperationKind, ReadOp, ReplicaRead, WriteOp};
+use super::{LocalCopy, Minted, Offer, Operation, OperationKind, ReadOp, ReplicaRead, WriteOp, WriteStage};
 use crate::{
     base::ids::{Lsn, MemberNumber},
+    local::replica::Overwrite,
     protocol::message::Stamp,
     protocol::request::{Ack, Basis},
     records::version::{Record, Write},
@@ -22,17 +23,19 @@ pub(crate) struct FastOp {
 }
 
 /// The progress of a [`FastOp`].
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 pub(crate) enum FastState {
-    /// The log position of this server's copy, whether the key had a value, and the first acknowledgement.
-    Write { lsn: Lsn, existed: bool, first: Option<Ack> },
+    /// Both other owners have the write as an offer. With the record, the first two fields are its [`Overwrite`].
+    Offered { over: Bytes, change: u128, existed: bool },
+    /// An owner has accepted: the log position of this server's copy, whether the key had a value, and the first acknowledgement.
+    Stored { lsn: Lsn, existed: bool, first: Option<Ack> },
     /// The stamp of this server's record.
     Read { stamp: Stamp },
 }
 
 impl FastOp {
     pub(crate) fn is_write(&self) -> bool {
-        matches!(self.state, FastState::Write { .. })
+        !matches!(self.state, FastState::Read { .. })
     }
 
     /// The owner that a read has asked.
@@ -45,17 +48,37 @@ impl Operation {
     /// Converts a fast operation into the equivalent slow-path operation.
     #[cold]
     pub(crate) fn expand(&mut self) {
-        let OperationKind::Fast(FastOp { ref record, me, others, state }) = self.kind else { return };
-        self.kind = match state {
-            FastState::Write { lsn, existed, first } => {
-                let write = Write::from_record(self.key.clone(), record.clone(), self.epoch);
-                let write = Arc::new(write.expect("this server has made the record of the write"));
+        let OperationKind::Fast(FastOp { ref record, me, others, ref state }) = self.kind else { return };
+        let general = |existed| {
+            let write = Write::from_record(self.key.clone(), record.clone(), self.epoch);
+            let write = Arc::new(write.expect("this server has made the record of the write"));
+            let general = WriteOp::new(Basis::Plain, write.payload.clone());
+            (
+                write,
+                Box::new(WriteOp {
+                    existed,
+                    sent_ms: self.began_ms,
+                    offered_to: others[..].into(),
+                    ..general
+                }),
+            )
+        };
+        self.kind = match *state {
+            FastState::Offered { ref over, change, existed } => {
+                let (write, mut general) = general(existed);
+                general.stage = Offer::stage(
+                    write,
+                    Some(Overwrite { over: over.clone(), change, record: record.clone() }),
+                );
+                OperationKind::Write(general)
+            }
+            FastState::Stored { lsn, existed, first } => {
+                let (write, mut general) = general(existed);
                 let owes = |owner: &MemberNumber| first.is_none_or(|ack| ack.member != *owner);
-                let mut general = Box::new(WriteOp::new(Basis::Plain, write.payload.clone()));
-                general.minted = Some(Minted { write, lsn, is_hint: false });
+                general.stage = WriteStage::Sent(Minted { write, copy: LocalCopy::Record(lsn) });
                 general.acks.extend(first);
                 general.outstanding.extend(others.into_iter().chain([me]).filter(owes));
-                (general.existed, general.sent_ms) = (existed, self.began_ms);
+                general.offered_to.retain(|owner| owes(owner));
                 OperationKind::Write(general)
             }
             FastState::Read { stamp } => {

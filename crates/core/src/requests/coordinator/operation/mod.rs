@@ -18,7 +18,7 @@ use super::{
 use crate::{
     base::ids::{Epoch, Lsn, MemberNumber},
     limits::{ANSWER_MS, LAST_START_MS},
-    local::replica::Context,
+    local::replica::{Context, Overwrite},
     protocol::message::{Body, OpId, Stamp},
     protocol::request::{
         Acks, Basis, Detail, Holding, Level, Op, Outcome, Receipt, Rejected, Request, Ticket,
@@ -44,9 +44,7 @@ pub(crate) enum Origin {
     /// Another server has forwarded the request. The answer is addressed to the slot, so that it reaches the shard that
     /// waits for it.
     Peer(MemberNumber, OpId, Slot),
-    /// A read on behalf of a write that was overwritten before its second round. It checks whether a majority has the later write.
-    Overtaken(OpId),
-    /// The read phase of a strict plain write of this shard.
+    /// The read phase of a plain write of this shard.
     ReadPhase(OpId),
     /// A Paxos round that completes an abandoned proposal, a decided write whose clients were already answered, or a read that only repairs.
     NoClient,
@@ -91,7 +89,7 @@ impl Origin {
                 cx.send(member, Some(slot), 0, Body::ForwardAck { op, outcome: Box::new(outcome) });
             }
             Origin::NoClient => {}
-            Origin::Overtaken(_) | Origin::ReadPhase(_) | Origin::Coalesced(_) | Origin::Disputed(..) => {
+            Origin::ReadPhase(_) | Origin::Coalesced(_) | Origin::Disputed(..) => {
                 unreachable!("only reads have these origins, and they end in `answer_origin`")
             }
         }
@@ -205,7 +203,9 @@ impl Operation {
     /// Whether the operation waits for an answer of this member.
     pub(super) fn waits_for(&self, member: MemberNumber) -> bool {
         match &self.kind {
-            OperationKind::Write(write) => write.outstanding.contains(&member),
+            OperationKind::Write(write) => {
+                write.outstanding.contains(&member) || write.offered_to.contains(&member)
+            }
             OperationKind::Read(read) => {
                 read.outstanding.contains(&member) || read.repairing.contains(&member)
             }
@@ -225,46 +225,31 @@ impl Operation {
     }
 }
 
-/// A write. It is minted, and then waits for acknowledgements. It is minted a second time if a later plain write beats it.
+/// A plain or causal write.
 #[derive(Debug)]
 pub(crate) struct WriteOp {
     pub(crate) basis: Basis,
     pub(crate) payload: Payload,
-    /// `None` until the write is created.
-    pub(crate) minted: Option<Minted>,
+    pub(crate) stage: WriteStage,
+    pub(crate) check: Check,
     pub(crate) existed: bool,
     pub(crate) acks: Acks,
     pub(crate) outstanding: Members,
+    /// The owners that have the write as an offer, and have neither acknowledged nor declined it.
+    pub(crate) offered_to: Members,
     pub(crate) relays: Relays,
     /// When the write was sent, in monotonic milliseconds.
     pub(crate) sent_ms: u64,
-    /// For a plain write: the context of the replicas that reported it as beaten, or the context from its read phase.
-    pub(crate) learned: Option<Token>,
-    /// The epoch in which the read phase asked a majority for its marks. Such a write needs no second round.
-    pub(crate) asked: Option<Epoch>,
-    /// The write's number among the writes of this shard.
-    pub(crate) arrival: u64,
-    /// The owners at which a later plain write beats the first round.
-    pub(crate) beaten: Members,
-    /// The owners that have acknowledged the first round while they rebuild the slot, and so could not compare it with a mark.
-    pub(crate) uncompared: Members,
-    /// Since when the beaten write waits for the other owners, in monotonic milliseconds.
-    pub(crate) contested_ms: Option<u64>,
-    pub(crate) second_round: bool,
-    /// A later write of this server has replaced it and is done, so it needs no second round.
-    pub(crate) is_superseded: bool,
-    /// A majority read has shown that the first round is not permanently replaced.
-    pub(crate) has_read: bool,
-    /// The acknowledgements of the first round, once the second has begun. For a decided write: the owners that accepted the proposal.
-    pub(crate) first_acks: Acks,
     /// Which stand-in keeps the write for which owner: (stand-in, owner).
     pub(crate) hinted: SmallVec<(MemberNumber, MemberNumber), 2>,
     /// Stand-ins that have refused to keep the write.
     pub(crate) refused_stand_ins: Members,
     /// The owners are too slow: stand-ins are used for all owners that have not answered.
     pub(crate) hedged: bool,
-    /// Beaten writes that this write replaced before their second round. They complete together with this write.
+    /// The earlier writes that this one [has replaced](WriteStage::Replaced), in order.
     pub(crate) followers: Vec<OpId>,
+    /// For a decided write: the owners that accepted the proposal.
+    pub(crate) first_acks: Acks,
     /// The write was decided, and is not in this server's record yet.
     pub(crate) decided: Option<Arc<Write>>,
     /// An owner may have missed the proposal of a decided write, so the commit cannot just name it.
@@ -273,10 +258,71 @@ pub(crate) struct WriteOp {
     pub(crate) results: Results,
 }
 
+/// How far a write has come. The first three stages are those of a write in the line of its key, of which nothing exists yet.
+#[derive(Debug)]
+pub(crate) enum WriteStage {
+    /// An earlier write of the key is not stored yet.
+    Waiting,
+    /// The read phase asks a majority for its marks.
+    Reading,
+    /// The record is being looked up.
+    Minting,
+    /// The next write of the line was minted over this one, which therefore is never sent. Both have the outcome of the later one.
+    Replaced(Box<Write>),
+    /// Other owners have the write as an offer. This server has not stored it.
+    Offered(Box<Offer>),
+    /// The time of the write is final, and all owners get it.
+    Sent(Minted),
+}
+
+/// Whether a plain write is known to be above all writes that were complete when it began (rule R40).
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Check {
+    /// Not yet. An offer may show it.
+    Due,
+    /// No owner could judge its offer, so it takes a read phase.
+    ByReadPhase,
+    /// A majority has reported this context under this layout, and the write is minted above it.
+    Passed(Epoch, Token),
+    /// Too few owners answer, and the level is sloppy.
+    Waived,
+}
+
+/// A write that no owner has accepted so far.
+#[derive(Debug)]
+pub(crate) struct Offer {
+    pub(crate) write: Arc<Write>,
+    pub(crate) overwrite: Option<Overwrite>,
+    /// What the owners that have declined know of the key.
+    pub(crate) learned: Option<Token>,
+    /// An owner has declined.
+    pub(crate) is_declined: bool,
+    /// An owner may have accepted, and its answer is lost.
+    pub(crate) may_exist: bool,
+}
+
+impl Offer {
+    pub(super) fn stage(write: Arc<Write>, overwrite: Option<Overwrite>) -> WriteStage {
+        WriteStage::Offered(Box::new(Offer {
+            write,
+            overwrite,
+            learned: None,
+            is_declined: false,
+            may_exist: false,
+        }))
+    }
+}
+
 impl WriteOp {
-    /// Whether a round is in flight. If not, the write is not created yet, or waits between its two rounds.
-    pub(super) fn is_offered(&self) -> bool {
-        self.minted.is_some() && !(self.acks.is_empty() && self.outstanding.is_empty())
+    /// The write, once its time is final.
+    pub(super) fn minted(&self) -> Option<&Minted> {
+        if let WriteStage::Sent(minted) = &self.stage { Some(minted) } else { None }
+    }
+
+    /// Whether the write is in the line of its key.
+    pub(super) fn is_in_line(&self) -> bool {
+        matches!(self.stage, WriteStage::Waiting | WriteStage::Reading | WriteStage::Minting)
+            && self.results.is_empty()
     }
 
     /// A write that is not created yet.
@@ -284,21 +330,14 @@ impl WriteOp {
         WriteOp {
             basis,
             payload,
-            minted: None,
+            stage: WriteStage::Waiting,
+            check: Check::Due,
             existed: false,
             acks: SmallVec::new(),
             outstanding: Members::new(),
+            offered_to: Members::new(),
             relays: Relays::default(),
             sent_ms: 0,
-            learned: None,
-            asked: None,
-            arrival: 0,
-            beaten: Members::new(),
-            uncompared: Members::new(),
-            contested_ms: None,
-            second_round: false,
-            is_superseded: false,
-            has_read: false,
             first_acks: SmallVec::new(),
             hinted: SmallVec::new(),
             refused_stand_ins: Members::new(),
@@ -311,14 +350,23 @@ impl WriteOp {
     }
 }
 
-/// A write that was created here.
+/// A write that was created here, and whose time is final.
 #[derive(Debug)]
 pub(crate) struct Minted {
     pub(crate) write: Arc<Write>,
-    /// The log position of this server's copy.
-    pub(crate) lsn: Lsn,
-    /// This server's copy is a hint, or is missing.
-    pub(crate) is_hint: bool,
+    pub(crate) copy: LocalCopy,
+}
+
+/// This server's copy of a write that it coordinates.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum LocalCopy {
+    /// In the record, at this log position.
+    Record(Lsn),
+    /// In the hints, at this log position.
+    Hint(Lsn),
+    /// The record is being looked up.
+    Storing,
+    Missing,
 }
 
 /// What one replica answered to a read.

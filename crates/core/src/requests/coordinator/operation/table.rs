@@ -2,9 +2,8 @@
 //!
 //! Each operation has an id with a generation, so that a late answer never matches a later operation that uses the same entry.
 
-use super::{ForwardOp, IN_FLIGHT, Operation, OperationKind, Origin, QueueId};
+use super::{ForwardOp, IN_FLIGHT, Operation, OperationKind, Origin, QueueId, WriteOp};
 use crate::{
-    base::ids::Dot,
     limits::{ALL_OPERATIONS, OPERATIONS, QUEUED_OPERATIONS_A_MS, QUEUEING_MS, SLOTS},
     protocol::message::OpId,
     records::slot::Slot,
@@ -153,6 +152,14 @@ impl Operations {
         self.insert(operation)
     }
 
+    /// The state of a write, in its general form. `None` for other kinds, or if the operation has ended.
+    pub(crate) fn write(&mut self, op: OpId) -> Option<&mut WriteOp> {
+        match &mut self.expand_mut(op)?.kind {
+            OperationKind::Write(write) => Some(write),
+            _ => None,
+        }
+    }
+
     /// The state of a forward operation. `None` for other kinds.
     pub(crate) fn forward(&mut self, op: OpId) -> Option<&mut ForwardOp> {
         match &mut self.get_mut(op)?.kind {
@@ -181,17 +188,6 @@ impl Operations {
             };
             let is_asked = operation.origin != Origin::NoClient && operation.origin.peer() == *peer;
             (writes && is_asked && operation.key == key).then_some(id)
-        })
-    }
-
-    /// The operation in flight that created this dot of this key.
-    pub(crate) fn minting(&mut self, key: &[u8], dot: Dot) -> Option<&mut Operation> {
-        let all = self.entries.iter_mut().filter_map(|entry| entry.operation.as_mut());
-        // Dots are counted per key, so other keys may have the same dot.
-        all.filter(|operation| operation.key == key).find_map(|operation| {
-            operation.expand();
-            let OperationKind::Write(write) = &operation.kind else { return None };
-            write.minted.as_ref().is_some_and(|minted| minted.write.dot == dot).then_some(operation)
         })
     }
 

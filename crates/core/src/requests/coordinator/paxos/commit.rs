@@ -4,7 +4,7 @@
 
 use crate::{
     base::ids::{Epoch, MemberNumber},
-    local::replica::{Context, Current, Fate, decision},
+    local::replica::{Context, Current, decision},
     protocol::message::OpId,
     protocol::request::{Ack, Acks, Basis, Reply, Request, WriteAnswer},
     protocol::task::Task,
@@ -13,7 +13,7 @@ use crate::{
     records::version::{Payload, Token, Write},
     requests::coordinator::{
         Coordinator,
-        operation::{Minted, OperationKind, Origin, WriteOp},
+        operation::{Check, LocalCopy, Minted, OperationKind, Origin, WriteOp},
         rmw::{Results, RmwResult},
     },
     time::hlc::Hlc,
@@ -54,7 +54,6 @@ impl Coordinator {
         let has_voted = cx.acceptor().open_proposal(&key).is_some();
         let has_space =
             has_voted || matches!(cx.admits_for(decision::space_use(&write)), Ok(()) | Err(Refusal::Backlog));
-        cx.observe(&key, write.cmark, &write.ctx, Fate::Decided);
         let kept = if let Ok(mut current) = current
             && cx.owns(slot)
             && has_space
@@ -67,16 +66,13 @@ impl Coordinator {
             None
         };
         // The other owners get the write even if this server cannot store it, because it is decided.
-        let (lsn, is_stored) = (kept.unwrap_or_default(), kept.is_some());
+        let (copy, is_stored) = (kept.map_or(LocalCopy::Missing, LocalCopy::Record), kept.is_some());
         if is_stored {
             self.paxos.hot.insert(&key, write.dot, cx);
         }
         let early = if is_stored { self.early_reply(op, &write, cx) } else { None };
         let operation = self.operations.in_flight(op);
-        let (level, existed, is_missed) = match &operation.kind {
-            OperationKind::Write(it) => (operation.level, it.existed, it.is_missed),
-            _ => (operation.level, false, false),
-        };
+        let (level, is_missed) = (operation.level, operation.kind.write().is_missed);
         if early.is_some()
             && !is_missed
             && let Some(owners) = decision::owners_to_notify(slot, &write, level, cx)
@@ -84,7 +80,7 @@ impl Coordinator {
             decision::notify_decided(owners, slot, &write, has_voted, cx);
             self.operations.remove(op);
         } else {
-            self.offer(op, Minted { write, lsn, is_hint: !is_stored }, existed, None, cx);
+            self.send_write(op, Minted { write, copy }, None, cx);
         }
         if let Some(reply) = early {
             self.answer_group(reply, cx);
@@ -115,7 +111,8 @@ impl Coordinator {
     /// wait for the write.
     pub(crate) fn answer_decided(&mut self, op: OpId, cx: &mut Context<'_>) {
         let Some(OperationKind::Write(write)) = self.operations.get(op).map(|it| &it.kind) else { return };
-        let Some(write) = write.minted.as_ref().filter(|minted| !minted.is_hint).map(|it| it.write.clone())
+        let Some(write) =
+            write.minted().filter(|minted| minted.copy != LocalCopy::Missing).map(|it| it.write.clone())
         else {
             return;
         };
@@ -184,5 +181,5 @@ pub(super) fn accepted(member: MemberNumber, cx: &Context<'_>) -> Ack {
 
 /// A write whose rank among plain writes is final, so it needs no second round. `results` answers its requests.
 pub(super) fn final_write(payload: Payload, epoch: Epoch, results: Results) -> WriteOp {
-    WriteOp { asked: Some(epoch), results, ..WriteOp::new(Basis::Plain, payload) }
+    WriteOp { check: Check::Passed(epoch, Token::EMPTY), results, ..WriteOp::new(Basis::Plain, payload) }
 }

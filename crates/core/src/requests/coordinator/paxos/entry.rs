@@ -7,15 +7,15 @@ use super::{
 use crate::{
     base::ids::MemberNumber,
     changes::{change::READ_ONLY, pages::swept},
-    local::replica::{Context, Current, Fate, Leases},
+    local::replica::{Context, Current, Leases},
     protocol::message::{OpId, Vote},
-    protocol::request::{AttemptKind, Basis, Detail, Level, Op, Outcome, Rejected, Request},
+    protocol::request::{AttemptKind, Basis, Level, Op, Outcome, Rejected, Request},
     protocol::task::Members,
     records::slot::Slot,
     records::storage::{LoadError, SpaceUse},
     records::version::{Entry, Payload},
     requests::coordinator::{
-        ClientRequest, Coordinator,
+        Coordinator,
         failover::responsive_proposer,
         mint::residue,
         operation::{OperationKind, Origin, WriteOp},
@@ -41,7 +41,7 @@ impl Coordinator {
     #[inline(never)]
     pub(crate) fn begin_ordered(
         &mut self,
-        (origin, detail): (Origin, Detail),
+        origin: Origin,
         slot: Slot,
         mut request: Request,
         cx: &mut Context<'_>,
@@ -78,11 +78,7 @@ impl Coordinator {
         {
             request.extend_timeout(ticket);
         }
-        if request.op.is_write()
-            || !self.try_fast(ClientRequest { origin, slot, request: &request, detail }, cx)
-        {
-            self.begin(origin, request, cx);
-        }
+        self.begin(origin, request, cx);
     }
 
     /// Starts a read-modify-write here, or forwards it to the proposer of its key.
@@ -222,13 +218,13 @@ impl Coordinator {
         {
             return;
         }
-        if let Some(current) = self.proposer().skip_prepare(op, slot, key, current, cx) {
-            self.delete_plainly(op, slot, key, current, cx);
+        if self.proposer().skip_prepare(op, slot, key, current, cx).is_some() {
+            self.delete_plainly(op, slot, key, cx);
         }
     }
 
     /// Turns a delete into a plain write at the level of its client.
-    fn delete_plainly(&mut self, op: OpId, slot: Slot, key: &Bytes, current: Current, cx: &mut Context<'_>) {
+    fn delete_plainly(&mut self, op: OpId, slot: Slot, key: &Bytes, cx: &mut Context<'_>) {
         self.paxos.dequeue(key, op);
         let operation = self.operations.in_flight(op);
         let level = operation.kind.rmw().client_level;
@@ -237,11 +233,9 @@ impl Coordinator {
             Ok(required) => {
                 operation.level = level;
                 operation.required = required;
-                self.writes += 1;
-                let write = WriteOp { arrival: self.writes, ..WriteOp::new(Basis::Plain, Payload::Delete) };
-                operation.kind = OperationKind::Write(Box::new(write));
-                cx.observe(key, current.record.mark, &current.record.seen, Fate::Latest);
-                self.mint_over_record(op, slot, key, current, cx);
+                operation.kind = OperationKind::Write(Box::new(WriteOp::new(Basis::Plain, Payload::Delete)));
+                self.lines.push(key, op);
+                self.advance_line(key, cx);
             }
         }
         self.proposer().begin_next(key, cx);

@@ -9,6 +9,7 @@
 use super::{Proposer, attach::may_attach, next_number};
 use crate::{
     base::ids::{Actor, Dot},
+    base::key_map::KeyMap,
     bug::Bug,
     limits::{PAXOS_PATIENCE_MS, PREPARED_MS, RMW_TRIES},
     local::replica::{Context, Current, PROPOSALS_PER_PROMISE},
@@ -16,7 +17,6 @@ use crate::{
     records::version::{Record, Write},
     records::{slot::Slot, storage::LoadError},
     requests::coordinator::{
-        key_map::KeyMap,
         rmw::{Base, Phase, request::RmwRequest},
         roles::{is_replaced, reaches_majority},
     },

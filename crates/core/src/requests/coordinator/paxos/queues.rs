@@ -1,6 +1,6 @@
 //! The queues in which the requests of a key wait for each other.
 
-use crate::requests::coordinator::key_map::KeyMap;
+use crate::base::key_map::KeyMap;
 use crate::{protocol::message::OpId, requests::coordinator::operation::Operations};
 use alloc::collections::VecDeque;
 use bytes::Bytes;

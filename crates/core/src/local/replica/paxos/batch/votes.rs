@@ -11,7 +11,7 @@ use crate::{
     base::ids::{Actor, Lsn, MemberNumber},
     bug::Bug,
     limits::{BATCH_BYTES, SMALL_BATCH_KEYS},
-    local::replica::{Context, Fate, Growth},
+    local::replica::{Context, Growth},
     protocol::message::{Batch, BatchAnswer, CompressedBatch},
     records::{key::RenameKey, slot::Slot, version::Record},
     time::hlc::Hlc,
@@ -122,7 +122,6 @@ pub(super) fn store<'k>(
     if !Leases::admit(from, slot, cx) || !is_admitted(slot, batch, from == cx.config.me, growth, cx) {
         return None;
     }
-    batch.writes.iter().for_each(|write| cx.observe(&write.key, write.cmark, &write.ctx, Fate::Proposed));
     let replaced = replaced_records(slot, batch, base, cx);
     Some(held::hold(slot, batch, &replaced, cx))
 }

@@ -25,7 +25,7 @@ struct Bucket {
 
 /// See the module.
 #[derive(Debug)]
-pub(super) struct KeyMap<V> {
+pub(crate) struct KeyMap<V> {
     buckets: Vec<Bucket>,
     entries: Vec<Option<(Bytes, V)>>,
     /// The positions of the empty entries.
@@ -51,7 +51,7 @@ fn bucket(key: &[u8]) -> usize {
 }
 
 impl<V> KeyMap<V> {
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.entries.len() - self.free.len() + self.overflow.len()
     }
 
@@ -63,7 +63,7 @@ impl<V> KeyMap<V> {
     }
 
     #[inline]
-    pub(super) fn get(&self, key: &[u8]) -> Option<&V> {
+    pub(crate) fn get(&self, key: &[u8]) -> Option<&V> {
         if self.len() == 0 {
             return None;
         }
@@ -76,7 +76,7 @@ impl<V> KeyMap<V> {
     }
 
     #[inline]
-    pub(super) fn get_mut(&mut self, key: &[u8]) -> Option<&mut V> {
+    pub(crate) fn get_mut(&mut self, key: &[u8]) -> Option<&mut V> {
         let bucket = self.buckets[bucket(key)];
         match self.position(bucket, key) {
             Some(at) => self.entries[at].as_mut().map(|(_, value)| value),
@@ -86,7 +86,7 @@ impl<V> KeyMap<V> {
     }
 
     /// Adds an entry, or replaces its value.
-    pub(super) fn insert(&mut self, key: Bytes, value: V) {
+    pub(crate) fn insert(&mut self, key: Bytes, value: V) {
         match self.get_mut(&key) {
             Some(old) => *old = value,
             None => self.insert_new(key, value),
@@ -95,7 +95,7 @@ impl<V> KeyMap<V> {
 
     /// Adds the entry of a key that has none.
     #[inline]
-    pub(super) fn insert_new(&mut self, key: Bytes, value: V) {
+    pub(crate) fn insert_new(&mut self, key: Bytes, value: V) {
         let bucket = &mut self.buckets[bucket(&key)];
         if bucket.entry != 0 {
             bucket.overflowed += 1;
@@ -111,7 +111,7 @@ impl<V> KeyMap<V> {
     }
 
     #[inline]
-    pub(super) fn remove(&mut self, key: &[u8]) -> Option<V> {
+    pub(crate) fn remove(&mut self, key: &[u8]) -> Option<V> {
         let number = bucket(key);
         let (position, bucket) = (self.position(self.buckets[number], key), &mut self.buckets[number]);
         match position {
@@ -125,17 +125,17 @@ impl<V> KeyMap<V> {
         }
     }
 
-    pub(super) fn retain(&mut self, stays: impl Fn(&V) -> bool) {
+    pub(crate) fn retain(&mut self, stays: impl Fn(&V) -> bool) {
         let gone: Vec<Bytes> =
             self.iter().filter(|(_, value)| !stays(value)).map(|(key, _)| key.clone()).collect();
         gone.iter().for_each(|key| _ = self.remove(key));
     }
 
-    pub(super) fn keys(&self) -> impl Iterator<Item = &Bytes> {
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &Bytes> {
         self.iter().map(|(key, _)| key)
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&Bytes, &V)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&Bytes, &V)> {
         self.entries.iter().flatten().map(|(key, value)| (key, value)).chain(&self.overflow)
     }
 }
