@@ -24,7 +24,7 @@ impl Driver {
                 self.buses.push(namespace, BusInput::Frame(from, bytes.slice_ref(frame)))
             }
             Some((namespace, [CALL, call @ ..])) => {
-                self.on_call(from, cell, namespace, Reader::new(bytes.slice_ref(call)))
+                self.messenger().on_call(from, cell, namespace, Reader::new(bytes.slice_ref(call)))
             }
             Some((None, [REPLY, reply @ ..])) => self.calls.on_reply(Reader::new(bytes.slice_ref(reply))),
             Some((namespace, [SCRIPT, is_loaded, text @ ..])) => {
@@ -67,7 +67,7 @@ impl Driver {
                 self.outgoing[usize::from(shard)].answers.push(ShardMessage::Bus(namespace, request.into()))
             }
         }
-        self.flush_later();
+        self.flush.schedule();
     }
 
     /// Lets the buses handle their inputs. Without a layout, the inputs wait.

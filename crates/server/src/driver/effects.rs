@@ -8,47 +8,18 @@ use clockwise_core::{
     protocol::outbox::{Action, Event, Send},
     protocol::request::{Outcome, Rejected},
 };
-use std::task::{Context, Poll};
 
 impl Driver {
-    /// Schedules the flush for the end of this wake-up.
-    #[inline]
-    pub(crate) fn flush_later(&mut self) {
-        if !self.flush_is_due {
-            self.flush_is_due = true;
-            if let Some(flusher) = &self.flusher {
-                flusher.wake_by_ref();
-            }
-        }
-    }
-
     /// Schedules the flush if `core` or the engine has pending work.
     pub(crate) fn flush_if_needed(&mut self) {
         if self.has_effects() || self.store.has_work() {
-            self.flush_later();
+            self.flush.schedule();
         }
-    }
-
-    /// Ready when the flush is due.
-    pub(crate) fn poll_flush(&mut self, cx: &Context<'_>) -> Poll<()> {
-        if self.flush_is_due {
-            return Poll::Ready(());
-        }
-        if !self.flusher.as_ref().is_some_and(|waker| waker.will_wake(cx.waker())) {
-            self.flusher = Some(cx.waker().clone());
-        }
-        Poll::Pending
-    }
-
-    /// Marks the start of a flush. Later effects need another flush, unless this flush still carries them out.
-    pub(crate) fn begin_flush(&mut self) {
-        self.flush_is_due = false;
-        self.metrics.flushes.one();
     }
 
     /// Whether no flush is due and no request of this shard's clients is in flight.
     pub(crate) fn is_idle(&self) -> bool {
-        !self.flush_is_due && self.requests.len() == 0
+        !self.flush.is_due() && self.in_flight.len() == 0
     }
 
     pub(crate) fn has_effects(&self) -> bool {
@@ -176,7 +147,7 @@ impl Driver {
             }
         }
         if !self.outbox.is_empty() {
-            self.flush_later();
+            self.flush.schedule();
         }
     }
 }

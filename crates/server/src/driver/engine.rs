@@ -1,13 +1,18 @@
 //! Connects the storage engine with the threads that wait for the disk: log batches, jobs and backups.
 
-use super::Driver;
+use super::{Driver, flush_signal::FlushSignal, ring_reads::RingReads, store::Store};
 use crate::{
     folder::kept::BACKUP,
     limits::{SETTLE_BYTES, SETTLE_MS},
+    state::Shared,
     state::queues::{LogMessage, ShardMessage},
     telemetry::{cpu_time, metrics::Gauges},
 };
-use clockwise_core::{base::ids::Lsn, records::storage::Loaded, shard::Durability};
+use clockwise_core::{
+    base::ids::Lsn,
+    records::storage::Loaded,
+    shard::{Durability, Shard},
+};
 use clockwise_store::{Flushed, Job, JobDone, checkpoint::Part};
 use std::{
     io,
@@ -16,7 +21,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// How often [`Driver::flush_memtables_at_stop`] checks the mailbox for results of jobs.
+/// How often [`DiskThreads::flush_memtables_at_stop`] checks the mailbox for results of jobs.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// What the driver keeps about the engine between two steps.
@@ -33,10 +38,21 @@ pub(super) struct EngineWork {
     live_keys: Option<(u64, u64)>,
 }
 
-impl Driver {
+/// Hands the engine's work to the threads that wait for the disk, during one step. It gives `core` no input.
+pub(crate) struct DiskThreads<'a> {
+    work: &'a mut EngineWork,
+    id: u16,
+    shared: &'a Shared,
+    core: Option<&'a Shard>,
+    store: &'a mut Store,
+    ring_reads: &'a mut RingReads,
+    flush: &'a mut FlushSignal,
+}
+
+impl DiskThreads<'_> {
     /// Passes log bytes, jobs and finished flushes to their threads.
-    pub(crate) fn serve_engine(&mut self) {
-        if self.core.as_ref().is_some_and(|core| core.awaits_log()) {
+    pub(crate) fn serve(&mut self) {
+        if self.core.is_some_and(Shard::awaits_log) {
             self.store.stop_deferring();
         }
         if !self.store.take_touched() {
@@ -51,24 +67,104 @@ impl Driver {
             }
             self.shared.log.post(LogMessage::Batch(batch));
         }
-        self.store.engine.take_jobs(&mut self.engine_work.jobs);
-        self.ring_reads.start(&mut self.engine_work.jobs);
-        for job in self.engine_work.jobs.extract_if(.., |job| job.is_trivial()) {
+        self.store.engine.take_jobs(&mut self.work.jobs);
+        self.ring_reads.start(&mut self.work.jobs);
+        for job in self.work.jobs.extract_if(.., |job| job.is_trivial()) {
             // The mailbox lets clients have their turn before the next pages are asked for.
             let done = ShardMessage::JobDone(Box::new(job.run_inline()), 0);
             self.shared.mailboxes[usize::from(self.id)].post(done);
         }
-        self.shared.jobs.run(self.id, &mut self.engine_work.jobs);
-        self.store.engine.take_flushed(&mut self.engine_work.flushed);
-        for flushed in self.engine_work.flushed.drain(..) {
+        self.shared.jobs.run(self.id, &mut self.work.jobs);
+        self.store.engine.take_flushed(&mut self.work.flushed);
+        for flushed in self.work.flushed.drain(..) {
             self.shared.log.post(LogMessage::Flushed(flushed));
         }
         if let Some(part) = self.store.engine.take_checkpoint()
-            && let Some(to) = self.engine_work.checkpoint.take()
+            && let Some(to) = self.work.checkpoint.take()
         {
             // The backup's thread may have given up.
             let _ = to.send(part);
         }
+    }
+
+    /// Passes the last writes to the log thread, after the shard has stopped.
+    pub(crate) fn hand_over_batch(&mut self) {
+        if let Some(batch) = self.store.engine.take_batch() {
+            self.shared.log.post(LogMessage::Batch(batch));
+        }
+    }
+
+    /// Starts a checkpoint of all writes applied so far, for a backup.
+    pub(crate) fn on_checkpoint(&mut self, to: Sender<io::Result<Part>>) {
+        if self.store.engine.checkpoint(BACKUP) {
+            self.work.checkpoint = Some(to);
+        } else {
+            // The backup's thread may have given up.
+            let _ =
+                to.send(Err(io::Error::other("another one is being made, or the storage engine has failed")));
+        }
+        self.store.touch();
+        self.flush.schedule();
+    }
+
+    /// Flushes the memtables that keep too much of the log.
+    pub(crate) fn on_log_grew(&mut self) {
+        self.store.engine.bound_log();
+        self.store.touch();
+        self.flush.schedule();
+    }
+
+    /// Writes all memtables to tables.
+    pub(crate) fn on_flush(&mut self) {
+        self.store.engine.freeze_all();
+        self.store.touch();
+        self.flush.schedule();
+    }
+
+    /// The last step of a clean stop: writes the memtables to tables, so that the next start need not replay the log.
+    /// Data that is not flushed within a few seconds stays in the log. Nothing else runs on this thread any more.
+    pub(crate) fn flush_memtables_at_stop(&mut self) {
+        let shared = self.shared;
+        let mailbox = &shared.mailboxes[usize::from(self.id)];
+        let unflushed = |store: &Store| {
+            let stats = store.engine.stats();
+            stats.active_bytes + stats.backlog
+        };
+        let until = Instant::now() + Duration::from_millis(SETTLE_MS);
+        let (mut messages, mut done) = (Vec::new(), Vec::new());
+        let stats = self.store.engine.stats();
+        // A flush that has begun is always finished: `force-complete` begins one to get rid of a damaged part of the
+        // log.
+        let log_bytes = shared.log.log().as_ref().map_or(0, |log| log.stats().kept_bytes);
+        if log_bytes.max(stats.active_bytes * u64::from(shared.shards)) >= SETTLE_BYTES || stats.backlog > 0 {
+            self.store.engine.freeze_all();
+            while unflushed(self.store) > 0 && Instant::now() < until && shared.lifecycle.failure().is_none()
+            {
+                self.store.touch();
+                self.serve();
+                mailbox.take_now(&mut messages);
+                if messages.is_empty() {
+                    thread::sleep(POLL_INTERVAL);
+                }
+                for message in messages.drain(..) {
+                    if let ShardMessage::JobDone(job, _) = message {
+                        self.store.engine.on_job_done(*job, &mut done);
+                        done.clear();
+                    }
+                }
+            }
+            self.store.touch();
+            self.serve();
+        }
+        mailbox.close();
+    }
+}
+
+impl Driver {
+    #[inline]
+    pub(crate) fn disk(&mut self) -> DiskThreads<'_> {
+        let Driver { engine_work: work, id, shared, core, store, ring_reads, flush, .. } = self;
+        DiskThreads { work, id: *id, shared, core: core.as_ref(), store, ring_reads, flush }
     }
 
     /// With periodic durability, writes go to the operating system before they are acknowledged, in one system call for all
@@ -91,14 +187,14 @@ impl Driver {
     pub(crate) fn on_durable(&mut self, lsn: Lsn) {
         self.store.on_durable(lsn);
         self.answer_written();
-        self.flush_later();
+        self.flush.schedule();
     }
 
     /// The log is written to the operating system up to this position. With periodic durability that acknowledges writes.
     pub(crate) fn on_written(&mut self, lsn: Lsn) {
         self.store.on_written(lsn);
         self.answer_written();
-        self.flush_later();
+        self.flush.schedule();
     }
 
     /// Sends the answers that waited for the log.
@@ -106,40 +202,6 @@ impl Driver {
         if let Some(core) = &mut self.core {
             core.on_durable(self.reading.now, &mut self.store, &mut self.outbox);
         }
-    }
-
-    /// Passes the last writes to the log thread, after the shard has stopped.
-    pub(crate) fn hand_over_batch(&mut self) {
-        if let Some(batch) = self.store.engine.take_batch() {
-            self.shared.log.post(LogMessage::Batch(batch));
-        }
-    }
-
-    /// Starts a checkpoint of all writes applied so far, for a backup.
-    pub(crate) fn on_checkpoint(&mut self, to: Sender<io::Result<Part>>) {
-        if self.store.engine.checkpoint(BACKUP) {
-            self.engine_work.checkpoint = Some(to);
-        } else {
-            // The backup's thread may have given up.
-            let _ =
-                to.send(Err(io::Error::other("another one is being made, or the storage engine has failed")));
-        }
-        self.store.touch();
-        self.flush_later();
-    }
-
-    /// Flushes the memtables that keep too much of the log.
-    pub(crate) fn on_log_grew(&mut self) {
-        self.store.engine.bound_log();
-        self.store.touch();
-        self.flush_later();
-    }
-
-    /// Writes all memtables to tables.
-    pub(crate) fn on_flush(&mut self) {
-        self.store.engine.freeze_all();
-        self.store.touch();
-        self.flush_later();
     }
 
     /// Ends the lookups whose reads io_uring has completed.
@@ -172,7 +234,7 @@ impl Driver {
             }
         }
         self.repair_damage();
-        self.flush_later();
+        self.flush.schedule();
     }
 
     /// Tells `core` which slots may be damaged, so that it rebuilds them from their other owners.
@@ -195,7 +257,7 @@ impl Driver {
             self.store.engine.take_lost(&mut lost);
             let slots = lost.iter().flat_map(|range| range.slots());
             core.on_slots_lost(slots, self.reading.now, &mut self.store, &mut self.outbox);
-            self.flush_later();
+            self.flush.schedule();
         }
     }
 
@@ -214,7 +276,7 @@ impl Driver {
     /// Does the engine's periodic work and publishes the gauges. Called once a second.
     pub(crate) fn publish_gauges(&mut self) {
         let Some(core) = &self.core else { return };
-        self.sampler.forget_old(self.reading.now.mono_ms);
+        self.hot_keys.forget_old(self.reading.now.mono_ms);
         self.store.engine.tick();
         self.store.touch();
         let mut engine = self.store.engine.stats();
@@ -248,42 +310,5 @@ impl Driver {
             (true, false) if self.id == 0 => tracing::info!("there is disk space again: writes are taken"),
             _ => {}
         }
-    }
-
-    /// The last step of a clean stop: writes the memtables to tables, so that the next start need not replay the log.
-    /// Data that is not flushed within a few seconds stays in the log. Nothing else runs on this thread any more.
-    pub(crate) fn flush_memtables_at_stop(&mut self) {
-        let shared = self.shared.clone();
-        let mailbox = &shared.mailboxes[usize::from(self.id)];
-        let unflushed = |driver: &Driver| {
-            let stats = driver.store.engine.stats();
-            stats.active_bytes + stats.backlog
-        };
-        let until = Instant::now() + Duration::from_millis(SETTLE_MS);
-        let (mut messages, mut done) = (Vec::new(), Vec::new());
-        let stats = self.store.engine.stats();
-        // A flush that has begun is always finished: `force-complete` begins one to get rid of a damaged part of the
-        // log.
-        let log_bytes = shared.log.log().as_ref().map_or(0, |log| log.stats().kept_bytes);
-        if log_bytes.max(stats.active_bytes * u64::from(shared.shards)) >= SETTLE_BYTES || stats.backlog > 0 {
-            self.store.engine.freeze_all();
-            while unflushed(self) > 0 && Instant::now() < until && shared.lifecycle.failure().is_none() {
-                self.store.touch();
-                self.serve_engine();
-                mailbox.take_now(&mut messages);
-                if messages.is_empty() {
-                    thread::sleep(POLL_INTERVAL);
-                }
-                for message in messages.drain(..) {
-                    if let ShardMessage::JobDone(job, _) = message {
-                        self.store.engine.on_job_done(*job, &mut done);
-                        done.clear();
-                    }
-                }
-            }
-            self.store.touch();
-            self.serve_engine();
-        }
-        mailbox.close();
     }
 }

@@ -45,6 +45,6 @@ impl Driver {
             }
         }
         self.store.touch();
-        self.flush_later();
+        self.flush.schedule();
     }
 }

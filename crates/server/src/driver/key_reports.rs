@@ -4,6 +4,7 @@
 
 use super::Driver;
 use crate::state::queues::copy_reads::{CopyRead, CopyState, SlotFacts, StoredPart};
+use crate::{state::Shared, telemetry::hot_keys::Sampler};
 use bytes::Bytes;
 use clockwise_admin::verify::protocol::Unreadable;
 use clockwise_commands::{Call, Command, KeyFlag, resolve};
@@ -59,30 +60,42 @@ fn page_of_lookup(slot: Slot, found: Result<Option<Found>, LoadError>) -> Page {
     Page { job: JobId(0), slot, records, result: found.map(|_| PageEnd::Done) }
 }
 
-impl Driver {
+/// Samples the keys of a shard's commands.
+pub(crate) struct KeySampler(Sampler);
+
+impl KeySampler {
+    pub(super) fn new(shard: u16, shared: &Shared) -> KeySampler {
+        // Any seed will do.
+        KeySampler(shared.hot_keys.sampler(shard, getrandom::u64().unwrap_or(1)))
+    }
+
+    pub(super) fn forget_old(&mut self, now_ms: u64) {
+        self.0.forget_old(now_ms);
+    }
+
     /// Counts a command for the hot keys. Requests would not do: one request may carry a whole pipeline, and may be repeated.
     #[inline(always)]
-    pub(crate) fn count_call_for_hot_keys(&mut self, call: &Call, args: &Args, database: Database) {
-        if self.sampler.is_due() {
-            self.sample_call(call, args, database);
+    pub(crate) fn count_call(&mut self, call: &Call, args: &Args, database: Database, now_ms: u64) {
+        if self.0.is_due() {
+            self.sample_call(call, args, database, now_ms);
         }
     }
 
     /// The same for a command that bypasses the parser.
     #[inline(always)]
-    pub(crate) fn count_for_hot_keys(&mut self, stored_key: &[u8], is_write: bool) {
-        if self.sampler.is_due() {
-            self.sample(stored_key, is_write);
+    pub(crate) fn count(&mut self, stored_key: &[u8], is_write: bool, now_ms: u64) {
+        if self.0.is_due() {
+            self.sample(stored_key, is_write, now_ms);
         }
     }
 
     #[cold]
-    fn sample_call(&mut self, call: &Call, args: &Args, database: Database) {
-        self.sampler.skip();
+    fn sample_call(&mut self, call: &Call, args: &Args, database: Database, now_ms: u64) {
+        self.0.skip();
         let args = match &call.command {
             Command::Explain { .. } => return,
             // It may name another database.
-            Command::Dump { key, .. } => return self.sample(key, false),
+            Command::Dump { key, .. } => return self.sample(key, false, now_ms),
             _ if args.get(0).is_some_and(|name| name.eq_ignore_ascii_case(b"cw.once")) => &args.tail(2),
             _ => args,
         };
@@ -92,18 +105,20 @@ impl Driver {
         for index in spec.key_indices(args, 0) {
             let Some(name) = args.get(index).filter(|name| name.len() <= KEY_BYTES) else { continue };
             let is_write = may_write && !spec.flags_of_key(args, index).contains(&KeyFlag::Ro);
-            self.sample(&key::stored(database, Bytes::copy_from_slice(name)), is_write);
+            self.sample(&key::stored(database, Bytes::copy_from_slice(name)), is_write, now_ms);
         }
     }
 
     #[cold]
-    fn sample(&mut self, key: &[u8], is_write: bool) {
+    fn sample(&mut self, key: &[u8], is_write: bool, now_ms: u64) {
         match StoredKey::parse(key) {
-            StoredKey::Internal => self.sampler.skip(),
-            StoredKey::Client(..) => self.sampler.sample(key, is_write, self.reading.now.mono_ms),
+            StoredKey::Internal => self.0.skip(),
+            StoredKey::Client(..) => self.0.sample(key, is_write, now_ms),
         }
     }
+}
 
+impl Driver {
     /// Answers the thread of a report, or begins to read a page for that thread.
     pub(crate) fn on_copy_read(&mut self, read: CopyRead) {
         if self.stopping {
@@ -130,13 +145,9 @@ impl Driver {
                 let is_readable = owns(slot) && !incomplete.any(|other| other == slot);
                 drop(incomplete);
                 if is_readable {
-                    self.report_pages.read(
-                        &mut self.store,
-                        slot,
-                        StoredPart::Page { after, limit: PAGE },
-                        reply,
-                    );
-                    self.flush_later();
+                    let part = StoredPart::Page { after, limit: PAGE };
+                    self.report_pages.read(&mut self.store, slot, part, reply);
+                    self.flush.schedule();
                 }
             }
             CopyRead::Stored { slot, part, facts, reply } => {
@@ -150,7 +161,7 @@ impl Driver {
                 drop(incomplete);
                 if facts.send(known).is_ok() && known.is_ok() {
                     self.report_pages.read(&mut self.store, slot, part, reply);
-                    self.flush_later();
+                    self.flush.schedule();
                 }
             }
         }

@@ -1,7 +1,7 @@
 //! Starts `core` with the first layout, and passes later changes of the cluster to `core`.
 
 use super::{Driver, settings::shard_limits};
-use crate::telemetry::cpu_time;
+use crate::{state::Shared, telemetry::cpu_time};
 use bytes::Bytes;
 use clockwise_core::{
     base::ids::MemberNumber,
@@ -24,6 +24,25 @@ fn apply(change: &Bytes, target: Target<'_>, conditions: Conditions) -> Changed 
     let changed = clockwise_commands::apply(change, target, conditions, clockwise_script::run);
     began.into_iter().for_each(|began| target.others.note_time(began.elapsed().as_micros() as u64));
     changed
+}
+
+/// The number of the routing map that `core` has.
+#[derive(Default)]
+pub(super) struct ProposerMap(Option<u64>);
+
+impl ProposerMap {
+    /// Passes a new routing map to `core`. The map's masters are the Paxos proposers of their slots, except where the
+    /// layout pins a slot, or the Sentinels have led the clients of a namespace to another owner.
+    pub(super) fn follow(&mut self, shared: &Shared, core: &mut Shard) {
+        let number = shared.map_number() + shared.sentinel.proposer_changes();
+        if self.0.replace(number) != Some(number) {
+            let topology = shared.topology();
+            let masters = shared.sentinel.proposers();
+            core.set_routing_map(
+                topology.map(|it| Arc::new(it.layout.proposers(&it.map).with_masters(&masters))),
+            );
+        }
+    }
 }
 
 impl Driver {
@@ -84,7 +103,7 @@ impl Driver {
             }
         }
         self.report_entered();
-        self.flush_later();
+        self.flush.schedule();
     }
 
     /// The shard may create writes. So the folder will not go back to an older release.
@@ -93,7 +112,7 @@ impl Driver {
         if let Some(core) = &mut self.core {
             core.on_confirmed();
         }
-        self.flush_later();
+        self.flush.schedule();
     }
 
     /// Reports the layout's epoch once this shard has applied it durably.
@@ -103,22 +122,6 @@ impl Driver {
         if self.entered != epoch && core.has_entered(&self.store) {
             self.entered = epoch;
             self.shared.layouts.shard_is_at(self.id, epoch);
-        }
-    }
-
-    /// Passes a new routing map to `core`. The map's masters are the Paxos proposers of their slots, except where the
-    /// layout pins a slot, or the Sentinels have led the clients of a namespace to another owner.
-    pub(super) fn choose_proposers(&mut self) {
-        let number = self.shared.map_number() + self.shared.sentinel.proposer_changes();
-        if self.proposers_map != Some(number)
-            && let Some(core) = &mut self.core
-        {
-            let topology = self.shared.topology();
-            let masters = self.shared.sentinel.proposers();
-            core.set_routing_map(
-                topology.map(|it| Arc::new(it.layout.proposers(&it.map).with_masters(&masters))),
-            );
-            self.proposers_map = Some(number);
         }
     }
 
@@ -139,7 +142,7 @@ impl Driver {
             self.store.engine.freeze_all();
             self.store.touch();
         }
-        self.flush_later();
+        self.flush.schedule();
     }
 
     pub(crate) fn limit_copies(&mut self) {

@@ -13,23 +13,25 @@ mod engine;
 mod eviction;
 mod external;
 mod fence;
+mod flush_signal;
+mod in_flight;
 mod key_reports;
 mod layout;
 mod local_pages;
+mod messenger;
 mod namespaces;
 mod pace;
 mod peers;
 mod requests;
 mod ring_reads;
 mod round_pace;
-mod server_calls;
 mod settings;
 mod store;
 
 pub(crate) use admission::{Admission, WriteIntent};
 pub(crate) use arena::Arena;
+pub(crate) use in_flight::{RequestPart, Requester};
 pub(crate) use local_pages::LocalPages;
-pub(crate) use requests::{RequestPart, Requester};
 pub(crate) use round_pace::RoundShare;
 pub(crate) use store::ReplySize;
 
@@ -38,7 +40,7 @@ use crate::{
     state::Shared,
     state::queues::{Crossing, ShardMessage},
     system::clock::Reading,
-    telemetry::{cpu_time, hot_keys::Sampler, metrics::ShardMetrics},
+    telemetry::{cpu_time, metrics::ShardMetrics},
 };
 use admission::AdmissionControl;
 use clockwise_core::{
@@ -49,8 +51,7 @@ use clockwise_core::{
 };
 use clockwise_store::Engine;
 use engine::EngineWork;
-use requests::OpenRequest;
-use std::{cell::RefCell, rc::Rc, sync::Arc, task::Waker};
+use std::{cell::RefCell, rc::Rc, sync::Arc};
 use store::Store;
 
 /// The driver, as the tasks of its thread share it.
@@ -82,28 +83,25 @@ pub(crate) struct Driver {
     core: Option<Shard>,
     store: Store,
     outbox: Outbox,
-    /// The requests that have no outcome yet, by ticket.
-    requests: Arena<u64, OpenRequest>,
-    admission: AdmissionControl,
+    pub(crate) in_flight: in_flight::InFlight,
+    pub(crate) admission: AdmissionControl,
     /// One for each shard of this server.
     outgoing: Vec<Outgoing>,
-    flush_is_due: bool,
-    flusher: Option<Waker>,
+    pub(crate) flush: flush_signal::FlushSignal,
     /// A peer has sent something since the last flush. A tick that is near may then share the wake-up.
     pub(crate) woken_by_peer: bool,
     /// The shard accepts nothing new.
     stopping: bool,
-    /// The number of the routing map that `core` has.
-    proposers_map: Option<u64>,
+    proposer_map: layout::ProposerMap,
     /// The newest layout epoch that this shard has applied durably.
     entered: Epoch,
     engine_work: EngineWork,
     pub(crate) ring_reads: ring_reads::RingReads,
-    sampler: Sampler,
+    pub(crate) hot_keys: key_reports::KeySampler,
     namespaces: namespaces::ShardNamespaces,
     report_pages: key_reports::ReportPages,
     buses: buses::Buses,
-    calls: server_calls::OpenCalls,
+    calls: messenger::OpenCalls,
 }
 
 impl Driver {
@@ -116,20 +114,18 @@ impl Driver {
             core: None,
             store: Store::new(engine, Arc::clone(&shared.log)),
             outbox: Outbox::default(),
-            requests: Arena::new(),
-            admission: AdmissionControl::default(),
+            in_flight: in_flight::InFlight::new(),
+            admission: AdmissionControl::new(id, Arc::clone(&shared)),
             outgoing: (0..shared.shards).map(|_| Outgoing::default()).collect(),
-            flush_is_due: false,
-            flusher: None,
+            flush: Default::default(),
             woken_by_peer: false,
             stopping: false,
             delays_batch: false,
-            proposers_map: None,
+            proposer_map: Default::default(),
             entered: Epoch(0),
             engine_work: EngineWork::default(),
             ring_reads: ring_reads::RingReads::new(id, &shared),
-            // Any seed will do.
-            sampler: shared.hot_keys.sampler(id, getrandom::u64().unwrap_or(1)),
+            hot_keys: key_reports::KeySampler::new(id, &shared),
             namespaces: Default::default(),
             report_pages: Default::default(),
             buses: buses::Buses::new(&shared),
@@ -187,7 +183,7 @@ impl Driver {
         let core_rests = self.core.as_ref().is_some_and(|core| core.rests(self.reading.now));
         core_rests
             && self.buses.rests()
-            && self.requests.len() == 0
+            && self.in_flight.len() == 0
             && !self.admission.has_waiters()
             && !self.stopping
     }
@@ -202,9 +198,9 @@ impl Driver {
     pub(crate) fn on_tick(&mut self) {
         cpu_time::work_for(None);
         self.stalls_at_ms = self.reading.now.mono_ms + LATE_TICK_MS;
-        self.choose_proposers();
         self.store.stop_deferring();
         let Some(core) = &mut self.core else { return };
+        self.proposer_map.follow(&self.shared, core);
         let used = core.transfer_bytes_per_s();
         core.limit_transfers(self.shared.transfer_limit.share(self.id, self.shared.shards, used));
         core.note_write_stall(self.store.write_stall());
@@ -227,14 +223,14 @@ impl Driver {
             core.begin_stop(self.reading.now, &mut self.store, &mut self.outbox);
         }
         self.store.touch();
-        self.flush_later();
+        self.flush.schedule();
     }
 
     /// Whether nothing is in flight and no effect waits.
     pub(crate) fn is_drained(&self) -> bool {
-        self.requests.len() == 0
+        self.in_flight.len() == 0
             && !self.admission.has_waiters()
-            && !self.flush_is_due
+            && !self.flush.is_due()
             && self.buses.is_drained()
             && self.core.as_ref().is_none_or(Shard::is_drained)
     }

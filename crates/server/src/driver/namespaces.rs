@@ -1,18 +1,22 @@
 //! A shard's part in namespaces: it passes their limits to `core`, publishes their use, and starts the purge of removed ones.
 
-use super::{Driver, fence::RemovalFence};
+use super::{Driver, fence::RemovalFence, store::Store};
 use crate::{
     background::purge::purge,
+    state::Shared,
     state::clients::server_call::ServerCall,
     telemetry::{cpu_time, namespace_clients::Total},
 };
 use clockwise_commands::{Change, ChangeResult, Topic};
 use clockwise_core::{
+    base::ids::MemberNumber,
     limits::CELLS,
     local::eviction::{Eviction, Quota, UseScope, UseTracking},
+    protocol::outbox::Outbox,
     records::key::{Databases, Namespace},
     records::{slot::Slot, storage::Storage},
-    shard::LeaseObstacle,
+    shard::{LeaseObstacle, Shard},
+    time::hlc::Now,
 };
 use clockwise_policy::{NamespaceEntry, Namespaces};
 use clockwise_wire::namespace::ReadMode;
@@ -46,6 +50,78 @@ impl ShardNamespaces {
     #[inline]
     pub(super) fn in_slot(&self, slot: Slot) -> Option<Namespace> {
         *self.by_slot.get(usize::from(slot.number()))?
+    }
+
+    fn publish_proposers(
+        &self,
+        shared: &Shared,
+        core: &mut Shard,
+        now: Now,
+        store: &mut Store,
+        out: &mut Outbox,
+    ) {
+        let board = &shared.admin.namespace_usage;
+        for &namespace in &self.live {
+            board.set_proposer(namespace, core.proposer_of(namespace, now, store, out));
+            let is_local = core.has_local_reads(namespace.into());
+            let obstacle =
+                if is_local { core.lease_obstacle(namespace.into(), now, store, out) } else { None };
+            board.update(namespace, |it| it.not_local = obstacle.map(|it| describe(it).to_owned()));
+        }
+    }
+
+    /// Computes the rates of all namespaces, notes those that fill up, and returns what their clients have done, for the other servers.
+    fn review(
+        &mut self,
+        shared: &Shared,
+        me: Option<MemberNumber>,
+        now: Now,
+    ) -> Vec<(Namespace, ServerCall)> {
+        let mut reports = Vec::new();
+        let (board, clients) = (&shared.admin.namespace_usage, &shared.admin.namespace_clients);
+        let before_ms = replace(&mut self.rates_ms, now.mono_ms);
+        for entry in shared.policy.current().namespaces.iter() {
+            let (namespace, totals) = (entry.namespace, clients.totals(entry.namespace));
+            // The copy of a former owner shrinks although the namespace does not.
+            if let Some(is_full) = board.review(entry, totals.unwrap_or_default(), before_ms, now.mono_ms)
+                && shared.layout().zip(me).is_some_and(|(it, me)| it.owners(namespace.into()).contains(&me))
+            {
+                shared.history.space.lock().note_namespace(&entry.name, is_full, now.wall_ms);
+            }
+            if totals.is_none() {
+                continue;
+            }
+            let names = [Topic::Channel, Topic::Pattern, Topic::ShardChannel]
+                .map(|topic| shared.pubsub.count_names(Some(namespace), topic) as u64);
+            if let Some(report) = clients.take_report(namespace, board.of(namespace).commands_per_s, names) {
+                reports.push((namespace, ServerCall::Statistics(report)));
+            }
+        }
+        reports
+    }
+
+    /// The first live owner of a slot purges it. Two at a time would do no harm.
+    fn begin_purge(&mut self, shared: &Arc<Shared>, shard: u16, me: Option<MemberNumber>) {
+        if self.removed.is_empty() || self.purge.as_ref().is_some_and(|it| !it.is_finished()) {
+            return;
+        }
+        let (Some(topology), Some(me)) = (shared.topology(), me) else { return };
+        let is_first = |namespace: &Namespace| {
+            topology.layout.owners((*namespace).into()).iter().find(|it| **it == me || topology.is_live(**it))
+                == Some(&me)
+        };
+        // Before that, the clients of other servers could see some keys go.
+        let versions = shared.policy.peer_versions.get();
+        let is_fenced = |namespace: &Namespace| {
+            let (slot, fence) = ((*namespace).into(), &self.fence);
+            let owners = topology.layout.owners(slot);
+            2 * owners.iter().filter(|it| **it == me || fence.is_known_to(**it, slot, &versions)).count()
+                > owners.len()
+        };
+        let due: Vec<_> = self.removed.iter().copied().filter(is_first).filter(is_fenced).collect();
+        if !due.is_empty() {
+            self.purge = Some(spawn_local(purge(Arc::clone(shared), shard, due)));
+        }
     }
 }
 
@@ -98,7 +174,7 @@ fn describe(obstacle: LeaseObstacle) -> &'static str {
 impl Driver {
     /// The policy has changed, or `core` has started. `eviction` is the cluster's setting.
     pub(super) fn follow_namespaces(&mut self, eviction: Eviction) {
-        let policy = self.shared.policy.current();
+        let (policy, now) = (self.shared.policy.current(), self.reading.now);
         let namespaces = &policy.namespaces;
         let is_own = |namespace: &Namespace| self.owner_of((*namespace).into()) == self.id;
         let live: Vec<_> = namespaces.iter().filter(|it| is_own(&it.namespace)).collect();
@@ -128,7 +204,9 @@ impl Driver {
         own.by_slot = vec![None; own.live.iter().max().map_or(0, |last| usize::from(last.slot_number()) + 1)];
         own.live.iter().for_each(|it| own.by_slot[usize::from(it.slot_number())] = Some(*it));
         self.follow_read_modes();
-        self.publish_proposers();
+        if let Some(core) = &mut self.core {
+            self.namespaces.publish_proposers(&self.shared, core, now, &mut self.store, &mut self.outbox);
+        }
     }
 
     /// Tells `core` which namespaces have local reads. A server that is about to stop lets its leases run out, so that no grant holds up
@@ -143,28 +221,12 @@ impl Driver {
         self.core.iter_mut().for_each(|core| core.set_local_reads(&slots));
     }
 
-    fn publish_proposers(&mut self) {
-        let Some(core) = &mut self.core else { return };
-        for &namespace in &self.namespaces.live {
-            let proposer = core.proposer_of(namespace, self.reading.now, &mut self.store, &mut self.outbox);
-            self.shared.admin.namespace_usage.set_proposer(namespace, proposer);
-            let obstacle = if !core.has_local_reads(namespace.into()) {
-                None
-            } else {
-                core.lease_obstacle(namespace.into(), self.reading.now, &mut self.store, &mut self.outbox)
-                    .map(describe)
-            };
-            self.shared
-                .admin
-                .namespace_usage
-                .update(namespace, |it| it.not_local = obstacle.map(str::to_owned));
-        }
-    }
-
     /// Called once a second, with the engine's count of changes.
     pub(super) fn tend_namespaces(&mut self, applies: u64) {
-        self.publish_proposers();
         let (board, now) = (&self.shared.admin.namespace_usage, self.reading.now);
+        if let Some(core) = &mut self.core {
+            self.namespaces.publish_proposers(&self.shared, core, now, &mut self.store, &mut self.outbox);
+        }
         cpu_time::take().into_iter().for_each(|(namespace, cpu_ns)| board.add_cpu(namespace, cpu_ns));
         if self.namespaces.applies.replace(applies) != Some(applies) {
             for &namespace in &self.namespaces.live {
@@ -185,60 +247,15 @@ impl Driver {
         for (namespace, keys) in self.core.iter_mut().flat_map(|core| core.take_expired()) {
             self.shared.admin.namespace_clients.count_keys(namespace, Total::ExpiredKeys, keys);
         }
+        let me = self.me();
         if self.id == 0 {
-            self.review_namespaces();
-            self.repeat_script_flushes();
-        }
-        if !self.namespaces.removed.is_empty()
-            && self.namespaces.purge.as_ref().is_none_or(JoinHandle::is_finished)
-        {
-            self.begin_purge();
-        }
-    }
-
-    /// Computes the rates of all namespaces, notes those that fill up, and tells the other servers what their clients have done.
-    fn review_namespaces(&mut self) {
-        let (shared, now, me) = (Arc::clone(&self.shared), self.reading.now, self.me());
-        let (board, clients) = (&shared.admin.namespace_usage, &shared.admin.namespace_clients);
-        let before_ms = replace(&mut self.namespaces.rates_ms, now.mono_ms);
-        for entry in shared.policy.current().namespaces.iter() {
-            let (namespace, totals) = (entry.namespace, clients.totals(entry.namespace));
-            // The copy of a former owner shrinks although the namespace does not.
-            if let Some(is_full) = board.review(entry, totals.unwrap_or_default(), before_ms, now.mono_ms)
-                && shared.layout().zip(me).is_some_and(|(it, me)| it.owners(namespace.into()).contains(&me))
-            {
-                shared.history.space.lock().note_namespace(&entry.name, is_full, now.wall_ms);
+            for (namespace, report) in self.namespaces.review(&self.shared, me, now) {
+                self.messenger().send_call(Some(namespace), 0, &report);
             }
-            if totals.is_none() {
-                continue;
-            }
-            let names = [Topic::Channel, Topic::Pattern, Topic::ShardChannel]
-                .map(|topic| shared.pubsub.count_names(Some(namespace), topic) as u64);
-            if let Some(report) = clients.take_report(namespace, board.of(namespace).commands_per_s, names) {
-                self.send_call(Some(namespace), 0, &ServerCall::Statistics(report));
-            }
+            self.messenger().repeat_script_flushes();
         }
-    }
-
-    /// The first live owner of a slot purges it. Two at a time would do no harm.
-    fn begin_purge(&mut self) {
-        let (Some(topology), Some(me)) = (self.shared.topology(), self.me()) else { return };
-        let is_first = |namespace: &Namespace| {
-            topology.layout.owners((*namespace).into()).iter().find(|it| **it == me || topology.is_live(**it))
-                == Some(&me)
-        };
-        // Before that, the clients of other servers could see some keys go.
-        let versions = self.shared.policy.peer_versions.get();
-        let is_fenced = |namespace: &Namespace| {
-            let (slot, fence) = ((*namespace).into(), &self.namespaces.fence);
-            let owners = topology.layout.owners(slot);
-            2 * owners.iter().filter(|it| **it == me || fence.is_known_to(**it, slot, &versions)).count()
-                > owners.len()
-        };
-        let due: Vec<_> =
-            self.namespaces.removed.iter().copied().filter(is_first).filter(is_fenced).collect();
-        if !due.is_empty() && !self.stopping {
-            self.namespaces.purge = Some(spawn_local(purge(Arc::clone(&self.shared), self.id, due)));
+        if !self.stopping {
+            self.namespaces.begin_purge(&self.shared, self.id, me);
         }
     }
 }

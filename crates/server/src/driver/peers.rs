@@ -7,11 +7,10 @@ use crate::{
     state::queues::{Crossed, Crossing, ShardMessage},
     telemetry::cpu_time,
 };
-use bytes::Bytes;
 use clockwise_core::{
     base::ids::MemberNumber,
     membership::gossip::{Gossip, GossipOut},
-    protocol::message::{Body, BodyRef, LayoutMessage, Message, MessageRef},
+    protocol::message::{Body, BodyRef, Message, MessageRef},
     protocol::outbox::Send,
     protocol::request::{Outcome, Rejected},
     records::slot::Slot,
@@ -64,7 +63,7 @@ impl Driver {
             }
         }
 
-        self.flush_later();
+        self.flush.schedule();
     }
 
     /// A fragment shows that its sender runs, as a batch without messages does. A ping may be behind megabytes in the socket.
@@ -94,7 +93,7 @@ impl Driver {
                 Body::ForwardAck { op: *op, outcome: Box::new(Outcome::Rejected(Rejected::Overloaded)) };
             let message = Message { body, deadline_ms: 0, ..message };
             self.outbox.sends.push(Send { to: smallvec::SmallVec::from([from]), message });
-            return self.flush_later();
+            return self.flush.schedule();
         }
         match message.slot.map_or(0, |slot| self.owner_of(slot)) {
             owner if owner == self.id => self.on_messages(from, [message]),
@@ -133,7 +132,7 @@ impl Driver {
         } else {
             messages.chunk_by(|a, b| namespace_of(a) == namespace_of(b)).for_each(handle);
         }
-        self.flush_later();
+        self.flush.schedule();
     }
 
     /// Whether messages wait for [`Driver::run_gossip`].
@@ -179,54 +178,7 @@ impl Driver {
             if self.id == 0 && state == LinkState::Up {
                 self.shared.policy.on_peer(peer, None);
             }
-            self.flush_later();
-        }
-    }
-
-    /// Sends a message with a client's script to the other servers.
-    pub(crate) fn share_script(&mut self, message: Bytes) {
-        self.shared.admin.scripts.shared(&message);
-        self.send_pubsub(&self.linked_peers(), self.own_cell(), message);
-    }
-
-    /// The peers to which this shard has its links.
-    pub(crate) fn linked_peers(&self) -> Vec<MemberNumber> {
-        self.core.iter().flat_map(|core| core.linked()).collect()
-    }
-
-    /// The peers that answer.
-    pub(crate) fn live_peers(&self) -> Vec<MemberNumber> {
-        self.core.iter().flat_map(|core| core.linked().filter(|peer| core.is_live(*peer))).collect()
-    }
-
-    /// A slot of this shard. Messages with this slot keep to one link, and their answers return to this shard.
-    pub(crate) fn own_cell(&self) -> Slot {
-        Slot::of_cell(self.id).next().expect("every cell has slots")
-    }
-
-    /// Sends a message of publish and subscribe.
-    pub(crate) fn send_pubsub(&mut self, to: &[MemberNumber], cell: Slot, bytes: Bytes) {
-        if !to.is_empty()
-            && let Some(core) = &mut self.core
-        {
-            core.send_pubsub((to, cell), bytes, self.reading.now, &mut self.store, &mut self.outbox);
-            self.flush_later();
-        }
-    }
-
-    /// Sends messages of the policy thread.
-    pub(crate) fn send_policy_messages(&mut self, sends: Vec<(MemberNumber, Bytes)>) {
-        if let Some(core) = &mut self.core {
-            core.send_policy_messages(sends, self.reading.now, &mut self.store, &mut self.outbox);
-            self.flush_later();
-        }
-    }
-
-    /// Sends messages of the layout log.
-    pub(crate) fn send_layout_messages(&mut self, sends: Vec<(MemberNumber, LayoutMessage)>) {
-        if let Some(core) = &mut self.core {
-            core.send_layout_messages(sends, self.reading.now, &mut self.store, &mut self.outbox);
-            self.flush_later();
+            self.flush.schedule();
         }
     }
 
@@ -247,7 +199,7 @@ impl Driver {
         crossing.bytes += bytes;
         crossed.0 |= 1 << owner;
         self.metrics.messages_crossed.one();
-        self.flush_later();
+        self.flush.schedule();
     }
 
     /// Handles messages that arrived on links of another shard.
@@ -266,6 +218,6 @@ impl Driver {
                 outgoing.answers.push(ShardMessage::LinkLost(peer));
             }
         }
-        self.flush_later();
+        self.flush.schedule();
     }
 }

@@ -1,14 +1,13 @@
-//! Sends requests to the shards that own their keys, remembers who made each request, and delivers the outcome.
+//! Sends requests to the shards that own their keys, and delivers their outcomes.
 
-use super::{Driver, ReplySize};
+use super::{Driver, ReplySize, RequestPart, Requester};
 use crate::{
     limits::LARGE_BYTES,
     state::cluster::policy::PolicyEvent,
-    state::queues::{ConnectionId, CountTargets, Seq, ShardMessage},
+    state::queues::{CountTargets, ShardMessage},
     telemetry::cpu_time,
 };
 use bytes::Bytes;
-use clockwise_commands::Metric;
 use clockwise_core::{
     limits::OPERATIONS,
     protocol::request::{
@@ -20,54 +19,6 @@ use clockwise_core::{
     shard::CheckedGets,
 };
 use std::sync::Arc;
-use tokio::sync::oneshot;
-
-/// Names one request of a client's command.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct RequestPart {
-    pub(crate) connection: ConnectionId,
-    /// The command's place among the connection's replies.
-    pub(crate) seq: Seq,
-    /// Which of the command's requests.
-    pub(crate) part: u32,
-    pub(crate) attempt: AttemptKind,
-}
-
-/// Where an outcome goes.
-#[derive(Debug)]
-pub(crate) enum Requester {
-    /// A command of a client connection of this shard.
-    Client(RequestPart),
-    /// Another shard, with its ticket for the request.
-    Shard(u16, Ticket),
-    /// A thread that is not a shard.
-    External(ExternalReply),
-    /// The policy thread. Its requests do not count as commands of clients.
-    Policy,
-    /// The wait list, which probes these keys.
-    Probe(Box<clockwise_commands::KeyProbe>),
-    /// The eviction thread. Its requests do not count either.
-    Eviction(std::sync::mpsc::Sender<Outcome>),
-    /// The purge of a removed namespace.
-    Purge(oneshot::Sender<Outcome>),
-}
-
-/// What is kept of an [`ExternalRequest`](crate::state::queues::ExternalRequest) until its outcome is known.
-#[derive(Debug)]
-pub(crate) struct ExternalReply {
-    pub(super) metric: Metric,
-    pub(super) started_us: u64,
-    pub(super) reply: oneshot::Sender<Outcome>,
-}
-
-/// A request without an outcome.
-#[derive(Debug)]
-pub(super) struct OpenRequest {
-    requester: Requester,
-    large_bytes: usize,
-    /// When the request started, in monotonic milliseconds.
-    since_ms: u64,
-}
 
 impl Driver {
     /// Sends a request to the shard that owns the key. The outcome goes to `requester`, which needs this much `detail`.
@@ -84,7 +35,7 @@ impl Driver {
         requester: Requester,
         request: Request,
     ) -> ReplySize {
-        let is_overloaded = self.requests.len() >= OPERATIONS;
+        let is_overloaded = self.in_flight.len() >= OPERATIONS;
         let large_bytes = match &request.op {
             Op::Set { value, .. } if value.len() >= LARGE_BYTES => value.len(),
             // Admission lets a shard have one such change in flight, which bounds their memory.
@@ -150,8 +101,7 @@ impl Driver {
         let now = self.reading.now;
         let answer =
             self.core.as_mut()?.read_from_memory(key, level, now, &mut self.store, &mut self.outbox)?;
-        self.admission.ended(false, 0, now.mono_ms);
-        self.admission.pace.ended(0);
+        self.in_flight.note_instant_read(now.mono_ms);
         Some(answer)
     }
 
@@ -171,8 +121,7 @@ impl Driver {
             &mut self.store,
             &mut self.outbox,
         )?;
-        self.admission.ended(false, 0, now.mono_ms);
-        self.admission.pace.ended(0);
+        self.in_flight.note_instant_read(now.mono_ms);
         Some(value)
     }
 
@@ -192,8 +141,7 @@ impl Driver {
     ) -> Option<Option<Bytes>> {
         let (core, now) = (self.core.as_mut()?, self.reading.now);
         let value = core.value_under_lease(slot, key, level, now, &mut self.store, &mut self.outbox)?;
-        self.admission.ended(false, 0, now.mono_ms);
-        self.admission.pace.ended(0);
+        self.in_flight.note_instant_read(now.mono_ms);
         Some(value)
     }
 
@@ -203,7 +151,7 @@ impl Driver {
         part: RequestPart,
         gets: CheckedGets<'_>,
     ) -> Option<Vec<(Bytes, Option<Bytes>)>> {
-        if self.stopping || self.owner_of(gets.slot) != self.id || self.requests.len() >= OPERATIONS {
+        if self.stopping || self.owner_of(gets.slot) != self.id || self.in_flight.len() >= OPERATIONS {
             return None;
         }
         let (ticket, now) = (self.open_ticket(Requester::Client(part), 0), self.reading.now);
@@ -212,7 +160,7 @@ impl Driver {
             .as_mut()
             .and_then(|core| core.on_checked_gets(ticket, gets, now, &mut self.store, &mut self.outbox));
         if found.is_none() {
-            self.requests.remove(ticket.0);
+            self.in_flight.cancel(ticket);
         }
         found
     }
@@ -225,52 +173,32 @@ impl Driver {
 
     #[inline]
     fn open_ticket(&mut self, requester: Requester, large_bytes: usize) -> Ticket {
-        self.flush_later();
-        self.admission.large_bytes += large_bytes;
-        let open = OpenRequest { requester, large_bytes, since_ms: self.reading.now.mono_ms };
-        Ticket(self.requests.insert(open))
-    }
-
-    /// Notes that a request has ended, and returns its requester. `None` for a second outcome, which an injected bug can cause.
-    #[inline]
-    fn close_ticket(&mut self, ticket: Ticket) -> Option<Requester> {
-        let OpenRequest { requester, large_bytes, since_ms } =
-            self.requests.remove(ticket.0 & !Ticket::FLAGS)?;
-        self.admission.large_bytes -= large_bytes;
-        let now_ms = self.reading.now.mono_ms;
-        let took_ms = now_ms.saturating_sub(since_ms);
-        self.admission.ended(large_bytes > 0, took_ms, now_ms);
-        if matches!(requester, Requester::Client(_)) {
-            self.admission.pace.ended(took_ms);
-        }
-        if let (Requester::Client(_) | Requester::Shard(..), Some(core)) = (&requester, &mut self.core) {
-            core.note_latency(took_ms);
-        }
-        Some(requester)
+        self.flush.schedule();
+        self.in_flight.open(requester, large_bytes, self.reading.now.mono_ms)
     }
 
     /// Queues another shard's outcome for a request of this shard.
     pub(crate) fn on_reply(&mut self, ticket: Ticket, outcome: Outcome) {
         self.outbox.replies.push((ticket, outcome));
-        self.flush_later();
+        self.flush.schedule();
     }
 
     /// Like `on_reply`, for an outcome of the fast path.
     pub(crate) fn on_fast_reply(&mut self, ticket: Ticket, outcome: FastOutcome) {
         self.outbox.fast_replies.push((ticket, outcome));
-        self.flush_later();
+        self.flush.schedule();
     }
 
     /// Passes each outcome to its requester. Outcomes for this shard's clients go to `deliver`, which may submit more.
     pub(crate) fn drain_outcomes(&mut self, mut deliver: impl FnMut(&mut Driver, RequestPart, Outcome)) {
         let mut replies = std::mem::take(&mut self.outbox.replies);
         for (ticket, outcome) in replies.drain(..) {
-            match self.close_ticket(ticket) {
+            match self.in_flight.close(ticket, self.reading.now.mono_ms, self.core.as_mut()) {
                 Some(Requester::Client(request)) => deliver(self, request, outcome),
                 Some(Requester::Shard(from, ticket)) => {
                     self.outgoing[usize::from(from)].answers.push(ShardMessage::Reply { ticket, outcome })
                 }
-                Some(Requester::External(reply_to)) => self.answer_external(reply_to, outcome),
+                Some(Requester::External(reply_to)) => reply_to.answer(outcome, &self.metrics, &self.reading),
                 Some(Requester::Probe(probe)) => self
                     .shared
                     .admin
@@ -295,7 +223,7 @@ impl Driver {
     ) {
         let mut replies = std::mem::take(&mut self.outbox.fast_replies);
         for (ticket, outcome) in replies.drain(..) {
-            match self.close_ticket(ticket) {
+            match self.in_flight.close(ticket, self.reading.now.mono_ms, self.core.as_mut()) {
                 Some(Requester::Client(request)) => deliver(self, request, outcome),
                 Some(Requester::Shard(from, ticket)) => {
                     self.outgoing[usize::from(from)].answers.push(ShardMessage::FastReply { ticket, outcome })

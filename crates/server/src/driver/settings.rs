@@ -37,6 +37,6 @@ impl Driver {
             core.set_limits(hints, far_bytes_per_s);
         }
         self.follow_namespaces(values.eviction);
-        self.flush_later();
+        self.flush.schedule();
     }
 }

@@ -33,7 +33,7 @@ pub(crate) fn check_links(links: &mut Links, driver: &mut Driver, dirty: &mut Ve
             if link.mark() {
                 dirty.push((peer, shard));
             }
-            driver.flush_later();
+            driver.flush.schedule();
         }
     }
     driver.shared.encryption.report(driver.id, reports);

@@ -29,7 +29,7 @@ enum Writer {
 /// Runs the flush whenever it is due.
 pub(super) async fn flush_loop(shard: Rc<ShardThread>) {
     loop {
-        poll_fn(|cx| shard.driver.borrow_mut().poll_flush(cx)).await;
+        poll_fn(|cx| shard.driver.borrow_mut().flush.poll(cx)).await;
         // Connections whose sockets were just read may be behind this task in the queue.
         after_ready_tasks().await;
         let blocked = shard.step().flush();
@@ -92,7 +92,8 @@ impl EventLoop<'_> {
         }
         self.clients.send_published(&mut self.driver);
         self.driver.poll_buses();
-        self.driver.begin_flush();
+        self.driver.flush.begin();
+        self.driver.metrics.flushes.one();
         let mut wrote = false;
         for _ in 0..FLUSH_ROUNDS {
             // Requests that waited for the log may write again without producing any other effect.
@@ -104,9 +105,9 @@ impl EventLoop<'_> {
             }
         }
         if wrote || self.driver.has_effects() {
-            self.driver.flush_later();
+            self.driver.flush.schedule();
         }
-        self.driver.serve_engine();
+        self.driver.disk().serve();
         self.clients.record_times(&self.driver);
         let blocked = self.write_dirty();
         // A shard that is woken may preempt this one, so the sockets come first.
@@ -128,7 +129,7 @@ impl EventLoop<'_> {
         let (driver, clients, links) = (&mut *self.driver, &mut *self.clients, &mut *self.links);
         let (dirty, mut failed) = (&mut self.io.dirty_links, Vec::new());
         driver.drain_sends(|to, message| links.send(to, message, dirty, &mut failed));
-        if driver.writes_large_values() {
+        if driver.in_flight.large_bytes() > 0 {
             // An outcome may start the next large write of its command, which must see these frames.
             driver.note_link_backlog(|counts| links.large_bytes(counts));
         }

@@ -136,7 +136,7 @@ pub(crate) fn start_shard(
         runtime.block_on(run(shard, listeners));
         // The tasks hold the clients and the links, so this closes all connections.
         drop(runtime);
-        driver.borrow_mut().flush_memtables_at_stop();
+        driver.borrow_mut().disk().flush_memtables_at_stop();
     })
 }
 

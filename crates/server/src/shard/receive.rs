@@ -64,7 +64,7 @@ pub(super) async fn receive(shard: &ShardThread) {
         }
     }
     mailbox.refuse_requests();
-    shard.driver.borrow_mut().hand_over_batch();
+    shard.driver.borrow_mut().disk().hand_over_batch();
 }
 
 /// Prefetches the keys of other shards' requests. The scheduling policy counts these requests and their replies like those of clients,
@@ -111,14 +111,14 @@ fn handle(shard: &ShardThread, message: ShardMessage) {
         ShardMessage::ForceComplete(slots) => driver().on_force_complete(slots.as_deref()),
         ShardMessage::Durable(lsn) => driver().on_durable(lsn),
         ShardMessage::Written(lsn) => driver().on_written(lsn),
-        ShardMessage::Flush => driver().on_flush(),
-        ShardMessage::LogGrew => driver().on_log_grew(),
+        ShardMessage::Flush => driver().disk().on_flush(),
+        ShardMessage::LogGrew => driver().disk().on_log_grew(),
         ShardMessage::JobDone(done, scan_ns) => driver().on_job_done(*done, scan_ns),
-        ShardMessage::Checkpoint(to) => driver().on_checkpoint(to),
-        ShardMessage::LayoutLog(sends) => driver().send_layout_messages(sends),
-        ShardMessage::Script(message) => driver().share_script(message),
+        ShardMessage::Checkpoint(to) => driver().disk().on_checkpoint(to),
+        ShardMessage::LayoutLog(sends) => driver().messenger().send_layout_messages(sends),
+        ShardMessage::Script(message) => driver().messenger().share_script(message),
         ShardMessage::Bus(namespace, request) => driver().ask_bus(namespace, *request),
-        ShardMessage::CallReply(to, cell, reply) => driver().send_pubsub(&[to], cell, reply),
+        ShardMessage::CallReply(to, cell, reply) => driver().messenger().send_pubsub(&[to], cell, reply),
         ShardMessage::EndLeases => driver().follow_read_modes(),
         ShardMessage::CopyLimit => driver().limit_copies(),
         ShardMessage::Record(record) => on_record(shard, record, false),
@@ -132,7 +132,7 @@ fn handle(shard: &ShardThread, message: ShardMessage) {
         ShardMessage::Verdict(member, verdict) => with_core(shard, |core| core.on_verdict(member, verdict)),
         ShardMessage::LongSteps(slot) => driver().on_long_steps(slot),
         ShardMessage::Clocks(judgement) => with_core(shard, |core| core.on_clocks(judgement)),
-        ShardMessage::PolicyMessages(sends) => driver().send_policy_messages(sends),
+        ShardMessage::PolicyMessages(sends) => driver().messenger().send_policy_messages(sends),
         // Skips admission: an overloaded server must still be able to revoke a user.
         ShardMessage::PolicyRequest(request) => {
             _ = driver().submit(Detail::Full, Requester::Policy, *request)

@@ -40,7 +40,7 @@ impl Clients {
             handler.driver.metrics.cut_off_clients.one();
             blocking::send_away(handler);
         });
-        driver.flush_later();
+        driver.flush.schedule();
     }
 
     /// Called once a second. If clients were refused since the last call, ends the connections of this shard that have

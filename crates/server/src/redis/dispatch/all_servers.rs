@@ -28,7 +28,8 @@ pub(super) fn waits(handler: &mut Handler<'_>, command: &Command) -> bool {
         CallState::Open => {}
         CallState::None => {
             let Some(call) = call_for(handler, namespace, command) else { return false };
-            let (replies, connection) = (handler.driver.call_servers(namespace, &call), handler.connection);
+            let (replies, connection) =
+                (handler.driver.messenger().call_servers(namespace, &call), handler.connection);
             let (shared, shard) = (Arc::clone(&handler.driver.shared), usize::from(handler.driver.id));
             spawn_local(async move {
                 let replies = replies.await;
@@ -83,7 +84,7 @@ pub(super) fn query_clients(handler: &mut Handler<'_>, purpose: Purpose) {
     let query = ClientListQuery { to: ListReceiver::Client { shard, connection, seq }, purpose, namespace };
     shared.admin.connections.ask_all(&shared.mailboxes, &query);
     if namespace.is_some() {
-        let replies = handler.driver.call_servers(namespace, &ServerCall::Clients(query.purpose));
+        let replies = handler.driver.messenger().call_servers(namespace, &ServerCall::Clients(query.purpose));
         spawn_local(async move {
             let lines = replies
                 .await

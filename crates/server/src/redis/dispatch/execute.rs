@@ -149,7 +149,8 @@ impl Handler<'_> {
         }
         let admission = match (written_key, write_size(&call.command)) {
             (Some(key), (bytes, timeout_ms))
-                if self.client.admission != Admission::None || !self.driver.admits_small_write(bytes) =>
+                if self.client.admission != Admission::None
+                    || !self.driver.admission.admits_small_write(bytes) =>
             {
                 self.admit(WriteIntent::new(key, bytes, self.client_deadline_ms(timeout_ms)))
             }
@@ -238,7 +239,9 @@ impl Handler<'_> {
         };
         let (is_paused, requests) = (client.held.is_paused, replies.open() - client.held.without_request);
         let is_behind = conflicts || client.barrier.is_some();
-        is_behind && !self.joins_only_lane(call) || is_paused || !self.driver.allows_request(requests)
+        is_behind && !self.joins_only_lane(call)
+            || is_paused
+            || !self.driver.in_flight.allows_request(requests)
     }
 
     /// Whether all commands in progress are on the slot of this one, so that it can be held instead of waiting at or as a barrier.
@@ -253,7 +256,7 @@ impl Handler<'_> {
             && client.blocking_pop().is_none()
             && self.may_hold(call)
             && client.admission == Admission::None
-            && self.driver.admits_small_write(write_size(&call.command).0)
+            && self.driver.admission.admits_small_write(write_size(&call.command).0)
     }
 
     /// Whether nothing but its lane keeps a command from becoming a request.

@@ -67,8 +67,9 @@ impl Handler<'_> {
         )?;
         require(!shared.admin.pause.holds(true, self.driver.reading.now.mono_ms), SlowReason::Paused)?;
         require(shared.admin.slow_log.from_us.load(Relaxed) != 0, SlowReason::SlowLog)?;
-        let is_admitted = self.driver.allows_request(replies.open() - client.held.without_request)
-            && (demand.access == LaneAccess::Read || self.driver.admits_small_write(demand.value_bytes));
+        let is_admitted = self.driver.in_flight.allows_request(replies.open() - client.held.without_request)
+            && (demand.access == LaneAccess::Read
+                || self.driver.admission.admits_small_write(demand.value_bytes));
         require(is_admitted, SlowReason::Admission)
     }
 
@@ -269,7 +270,7 @@ impl Handler<'_> {
             return None;
         }
         (self.client.active_ms, self.client.last_command) = (self.driver.reading.now.mono_ms, "get");
-        self.driver.count_for_hot_keys(key, false);
+        self.driver.hot_keys.count(key, false, self.driver.reading.now.mono_ms);
         self.driver.metrics.traffic.looked_up(value.is_some());
         if !self.client.replies.is_empty() {
             self.keep_value(value);
@@ -365,7 +366,7 @@ impl Handler<'_> {
         input.advance(length);
         (*expires_ms, self.client.last_command) = (Some(at_ms), name);
         let key = request.key.clone();
-        self.driver.count_for_hot_keys(&key, true);
+        self.driver.hot_keys.count(&key, true, self.driver.reading.now.mono_ms);
         self.begin_request(request, uses, ReplyKind::Done, set_expire::PART);
         let started_us = self.driver.reading.mono_us;
         let pending = Pending::new(Metric::Expire, started_us, PendingWork::One(ReplyKind::Done));

@@ -122,7 +122,7 @@ impl Handler<'_> {
         // An answer to an earlier `PUBLISH` wakes the connection sooner than a tick.
         if is_full && self.client.publishing == 0 {
             self.queues.paused.push(self.connection);
-            self.driver.flush_later();
+            self.driver.flush.schedule();
         }
         is_full
     }
@@ -137,6 +137,6 @@ impl Handler<'_> {
             message,
             Some((self.connection, seq)),
         );
-        self.driver.flush_later();
+        self.driver.flush.schedule();
     }
 }

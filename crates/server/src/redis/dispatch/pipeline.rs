@@ -274,7 +274,12 @@ fn check_and_parse(handler: &mut Handler<'_>, args: &Args) -> Result<Call, Optio
         check_rights(handler, args)?;
     }
     if handler.client.session.login.is_authenticated() {
-        handler.driver.count_call_for_hot_keys(&call, args, handler.client.session.database);
+        handler.driver.hot_keys.count_call(
+            &call,
+            args,
+            handler.client.session.database,
+            handler.driver.reading.now.mono_ms,
+        );
     }
     Ok(call)
 }

@@ -150,7 +150,7 @@ impl Questions {
                 return;
             }
             if let Some(answer) = self.answer.take() {
-                driver.send_pubsub(&[*from], *cell, answer.encoded.into());
+                driver.messenger().send_pubsub(&[*from], *cell, answer.encoded.into());
             }
             self.received.pop_front();
         }
@@ -169,10 +169,13 @@ impl Questions {
         self.latest = (self.latest + 1).max(driver.reading.now.wall_ms << 16);
         let (number, question) = (self.latest, encode_question(self.latest, query));
         let message = Bytes::from(with_namespace(namespace, &question));
-        let awaited =
-            if port == Port::Plain || namespace.is_some() { driver.live_peers() } else { Vec::new() };
+        let awaited = if port == Port::Plain || namespace.is_some() {
+            driver.messenger().live_peers()
+        } else {
+            Vec::new()
+        };
         if !awaited.is_empty() {
-            driver.send_pubsub(&awaited, driver.own_cell(), message.clone());
+            driver.messenger().send_from_shard(&awaited, message.clone());
             self.asked.insert(number, (connection, driver.reading.now.mono_ms + PUBSUB_ANSWER_MS));
         }
         let local = LocalAnswer::new(&message).expect("the question was just encoded");

@@ -53,7 +53,7 @@ pub(crate) fn begin(handler: &mut Handler<'_>, mut pop: Pop) {
     handler.queues.pops += 1;
     handler.account();
     // The flush returns an idle shard to short ticks, which check the timeout.
-    handler.driver.flush_later();
+    handler.driver.flush.schedule();
 }
 
 /// Carries out a notice of the wait list. The pop may have ended since.

@@ -64,7 +64,7 @@ impl UncheckedValues {
             counters.add(Total::Commands, self.found.len());
         }
         for (key, value) in &self.found {
-            driver.count_for_hot_keys(key, false);
+            driver.hot_keys.count(key, false, driver.reading.now.mono_ms);
             driver.metrics.traffic.looked_up(value.is_some());
         }
         self.found.into_iter().map(move |(key, value)| {

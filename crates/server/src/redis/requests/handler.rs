@@ -216,7 +216,7 @@ impl Handler<'_> {
         if !std::mem::replace(&mut self.client.output.dirty, true) {
             self.queues.dirty.push(self.connection);
         }
-        self.driver.flush_later();
+        self.driver.flush.schedule();
     }
 
     /// Closes the socket; the connection's task sees the end and cleans up.
@@ -235,7 +235,7 @@ impl Handler<'_> {
         let client = &*self.client;
         if client.results_carry_messages() && !client.replies.is_empty() && client.blocking_pop().is_none() {
             self.queues.pubsub.outgoing.push_gap(self.driver);
-            self.driver.flush_later();
+            self.driver.flush.schedule();
         }
     }
 

@@ -69,7 +69,7 @@ pub(super) fn start_rounds(handler: &mut Handler<'_>) {
             .client
             .held
             .lanes
-            .next_round(&env, handler.driver.round_pace().share())
+            .next_round(&env, handler.driver.in_flight.round_pace().share())
             .expect("a lane is idle");
         round.commands.retain(|(_, held)| is_still_allowed(handler, held));
         if !round.is_shared || round.commands.is_empty() {
@@ -93,8 +93,9 @@ pub(super) fn start_rounds(handler: &mut Handler<'_>) {
         client.replies.get_mut(first).expect("a held command keeps its place").work =
             PendingWork::Round(places);
         let now_ms = handler.driver.reading.now.mono_ms;
-        let share =
-            env.is_namespaced().then(|| handler.driver.round_pace().begin(round.commands.len(), now_ms));
+        let share = env
+            .is_namespaced()
+            .then(|| handler.driver.in_flight.round_pace().begin(round.commands.len(), now_ms));
         env.accepts_lease &= round.commands.iter().all(|(_, held)| !held.read.strict);
         let mut runner = Runner::of_round(round.commands.iter().map(|(call, _)| call), env);
         runner.pace(usize::MAX);

@@ -192,7 +192,7 @@ impl Handler<'_> {
         let run = self.client.runs.open.remove(&seq).expect("the caller has driven it");
         if let Some(share) = run.share {
             let now_ms = self.driver.reading.now.mono_ms;
-            self.driver.round_pace().end(share, now_ms);
+            self.driver.in_flight.round_pace().end(share, now_ms);
         }
         self.driver.shared.client_memory.gathered(self.client.id);
         let pending = self.client.replies.get_mut(seq).expect("a runner keeps the place of its command");

@@ -73,7 +73,7 @@ impl RunHost<'_, '_> {
     fn sleep(&mut self) {
         if !std::mem::replace(&mut self.run.is_asleep, true) {
             self.handler.queues.retries.push((self.handler.connection, self.seq));
-            self.handler.driver.flush_later();
+            self.handler.driver.flush.schedule();
         }
     }
 
@@ -161,7 +161,7 @@ impl RunHost<'_, '_> {
         }
         run.running_bytes < CONNECTION_REPLY_BYTES
             && run.first.as_ref().is_none_or(|first| in_flight < first.values() + run.sized)
-            && driver.allows_request(in_flight)
+            && driver.in_flight.allows_request(in_flight)
     }
 
     /// A connection has one place in the queue of admission control. So only its barrier asks: other commands were admitted as a whole.

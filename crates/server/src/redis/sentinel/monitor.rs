@@ -193,9 +193,9 @@ impl Sentinel {
         let proposers = namespaces.filter_map(|it| Some((it.into(), nominations.get(&it.id())?.member)));
         shared.sentinel.set_proposers(if masters_propose { proposers.collect() } else { Default::default() });
         if let Some((peers, bytes)) =
-            self.exchange.due(&self.own, &nominations, driver.linked_peers(), now_ms)
+            self.exchange.due(&self.own, &nominations, driver.messenger().linked_peers(), now_ms)
         {
-            driver.send_pubsub(&peers, driver.own_cell(), bytes);
+            driver.messenger().send_from_shard(&peers, bytes);
         }
     }
 

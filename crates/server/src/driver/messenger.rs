@@ -1,6 +1,7 @@
-//! Asks all live servers about scripts and clients, and answers their calls.
+//! What a server sends to its peers apart from replication: messages of other threads and of clients, and calls. A call asks all
+//! live servers about scripts or clients.
 
-use super::Driver;
+use super::{Driver, flush_signal::FlushSignal, store::Store};
 use crate::{
     limits::SERVER_CALL_MS,
     state::Shared,
@@ -14,7 +15,10 @@ use bytes::Bytes;
 use clockwise_core::{
     base::ids::MemberNumber,
     base::varint::{Reader, put_u64},
+    protocol::{message::LayoutMessage, outbox::Outbox},
     records::{key::Namespace, slot::Slot},
+    shard::Shard,
+    time::hlc::Now,
 };
 use clockwise_wire::limits::PUBSUB_MESSAGE_BYTES;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -52,7 +56,74 @@ async fn gather<T>(mut receiver: mpsc::Receiver<T>, count: usize) -> Vec<T> {
     all
 }
 
+/// Sends through the links of `core`, during one step. Without a layout it sends nothing.
+pub(crate) struct Messenger<'a> {
+    calls: &'a mut OpenCalls,
+    id: u16,
+    now: Now,
+    shared: &'a Arc<Shared>,
+    core: &'a mut Option<Shard>,
+    store: &'a mut Store,
+    outbox: &'a mut Outbox,
+    flush: &'a mut FlushSignal,
+}
+
 impl Driver {
+    #[inline]
+    pub(crate) fn messenger(&mut self) -> Messenger<'_> {
+        let Driver { calls, id, reading, shared, core, store, outbox, flush, .. } = self;
+        Messenger { calls, id: *id, now: reading.now, shared, core, store, outbox, flush }
+    }
+}
+
+impl Messenger<'_> {
+    /// Sends a message with a client's script to the other servers.
+    pub(crate) fn share_script(&mut self, message: Bytes) {
+        self.shared.admin.scripts.shared(&message);
+        self.send_from_shard(&self.linked_peers(), message);
+    }
+
+    /// The peers to which this shard has its links.
+    pub(crate) fn linked_peers(&self) -> Vec<MemberNumber> {
+        self.core.iter().flat_map(|core| core.linked()).collect()
+    }
+
+    /// The peers that answer.
+    pub(crate) fn live_peers(&self) -> Vec<MemberNumber> {
+        self.core.iter().flat_map(|core| core.linked().filter(|peer| core.is_live(*peer))).collect()
+    }
+
+    /// Sends a message with a slot of this shard. Such messages keep to one link, and their answers return to this shard.
+    pub(crate) fn send_from_shard(&mut self, to: &[MemberNumber], bytes: Bytes) {
+        self.send_pubsub(to, Slot::of_cell(self.id).next().expect("every cell has slots"), bytes);
+    }
+
+    /// Sends a message of publish and subscribe.
+    pub(crate) fn send_pubsub(&mut self, to: &[MemberNumber], cell: Slot, bytes: Bytes) {
+        if !to.is_empty()
+            && let Some(core) = self.core
+        {
+            core.send_pubsub((to, cell), bytes, self.now, self.store, self.outbox);
+            self.flush.schedule();
+        }
+    }
+
+    /// Sends messages of the policy thread.
+    pub(crate) fn send_policy_messages(&mut self, sends: Vec<(MemberNumber, Bytes)>) {
+        if let Some(core) = self.core {
+            core.send_policy_messages(sends, self.now, self.store, self.outbox);
+            self.flush.schedule();
+        }
+    }
+
+    /// Sends messages of the layout log.
+    pub(crate) fn send_layout_messages(&mut self, sends: Vec<(MemberNumber, LayoutMessage)>) {
+        if let Some(core) = self.core {
+            core.send_layout_messages(sends, self.now, self.store, self.outbox);
+            self.flush.schedule();
+        }
+    }
+
     /// Sends a call at once. The future has the replies that arrive in time.
     pub(crate) fn call_servers(
         &mut self,
@@ -60,7 +131,7 @@ impl Driver {
         call: &ServerCall,
     ) -> impl Future<Output = Vec<Reader>> + use<> {
         // The clock keeps a reply to the previous process from being taken for one to this.
-        self.calls.latest = (self.calls.latest + 1).max(self.reading.now.wall_ms << 16);
+        self.calls.latest = (self.calls.latest + 1).max(self.now.wall_ms << 16);
         while let Some(ended) = self.calls.open.first_entry().filter(|it| it.get().is_closed()) {
             ended.remove();
         }
@@ -83,7 +154,7 @@ impl Driver {
         if message.len() > PUBSUB_MESSAGE_BYTES {
             return 0;
         }
-        self.send_pubsub(&peers, self.own_cell(), message.into());
+        self.send_from_shard(&peers, message.into());
         peers.len()
     }
 
@@ -106,7 +177,7 @@ impl Driver {
         mut input: Reader,
     ) {
         let (Ok(number), Some(call)) = (input.u64(), ServerCall::decode(input)) else { return };
-        let (admin, now, mut reply) = (&self.shared.admin, self.reading.now, vec![REPLY]);
+        let (admin, now, mut reply) = (&self.shared.admin, self.now, vec![REPLY]);
         put_u64(&mut reply, number);
         match call {
             ServerCall::FetchScripts(digests) => admin.scripts.answer_fetch(namespace, &digests, &mut reply),
@@ -121,7 +192,7 @@ impl Driver {
             }
             ServerCall::LastFlush(at_ms) => admin.scripts.on_last_flush(namespace, at_ms),
             ServerCall::Clients(purpose) => {
-                let (shared, shard) = (Arc::clone(&self.shared), usize::from(self.id));
+                let (shared, shard) = (Arc::clone(self.shared), usize::from(self.id));
                 spawn_local(async move {
                     let reply = ask_shards(&shared, namespace, purpose, reply).await;
                     shared.mailboxes[shard].post(ShardMessage::CallReply(from, cell, reply));
