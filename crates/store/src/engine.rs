@@ -39,12 +39,14 @@ mod erase;
 mod expected;
 mod filter_budget;
 pub mod job;
+mod job_queue;
 mod large;
 mod listings;
 mod log_growth;
 mod lookup;
 mod memory;
 pub(crate) mod memtable;
+mod memtable_memory;
 mod merges;
 mod pages;
 pub mod pinned;
@@ -53,7 +55,6 @@ mod ranges;
 mod reclaim;
 mod remembered;
 mod replaced;
-mod retained;
 mod running;
 mod scan;
 mod search;
@@ -90,25 +91,17 @@ pub struct Engine {
     durable: Lsn,
     cache: Cache,
     table_memory: memory::TableMemory,
-    active_bytes: usize,
-    frozen_bytes: usize,
-    retained_bytes: usize,
+    memtables: memtable_memory::MemtableMemory,
     /// Allocates the copies of records that lookups find in memtables and in the page cache.
     copies: Copies,
     expected: expected::ExpectedKeys,
     searches: search::Searches,
     listings: listings::Listings,
-    next_job: u64,
-    /// Lookups that [`Engine::take_jobs`] will return as jobs.
-    reads: Vec<Job>,
-    /// How many lookups are jobs and have not ended.
-    reads_running: usize,
+    jobs: job_queue::JobQueue,
     /// The part of [`Engine::pressure`] that the number of tables and a full disk cause, as of the last planning.
     pressure_of_runs: u32,
     /// Drops of slots that are not durable yet: the positions of an early one and of the last one.
     fresh_drops: Option<(Lsn, Lsn)>,
-    /// Jobs to return next: pages of scans, and further slices of merges and of the freeing of memory.
-    slices: Vec<Job>,
     erasure: erase::Erasure,
     full_merges: shrink::FullMerges,
     /// Something has happened that may make background work due.
@@ -122,13 +115,8 @@ pub struct Engine {
     /// What is left of [`Options::merge_delay_ticks`].
     merge_delay_ticks: u32,
     replaced: replaced::ReplacedTables,
-    /// Memtables whose contents are in tables, but whose memory is not freed yet. It still counts towards the budget.
-    dropped: Vec<Arc<cell::Frozen>>,
-    /// A job is freeing the memory of a memtable from `dropped`.
-    freeing: bool,
     flushed: Vec<Flushed>,
-    checkpoint: Option<checkpoint::Making>,
-    checkpointed: Option<std::io::Result<crate::checkpoint::Part>>,
+    checkpoints: checkpoint::Checkpoints,
     space: SpaceWatch,
     failed: bool,
     damages: damage::Damages,
@@ -163,6 +151,7 @@ impl Engine {
             recovered_times: times::RecoveredTimes::of_tables(&cells),
             cells,
             places: std::array::from_fn(|cell| (cell % shards == shard).then_some((cell / shards) as u8)),
+            memtables: memtable_memory::MemtableMemory::new(&settings),
             settings,
             next_lsn: 0,
             batch: LogBatch { shard: shard as u16, ..LogBatch::default() },
@@ -173,20 +162,14 @@ impl Engine {
             spare_payload: Vec::new(),
             durable: Lsn(0),
             cache: Cache::new(options.cache_bytes / shards),
-            table_memory: memory::TableMemory::default(),
-            active_bytes: 0,
-            frozen_bytes: 0,
-            retained_bytes: 0,
+            table_memory: memory::TableMemory::new(options.cache_bytes / shards),
             copies: Copies::default(),
             expected: expected::ExpectedKeys::default(),
             searches: search::Searches::default(),
             listings: listings::Listings::default(),
-            next_job: 1,
-            reads: Vec::new(),
-            reads_running: 0,
+            jobs: job_queue::JobQueue::new(shard),
             pressure_of_runs: 0,
             fresh_drops: None,
-            slices: Vec::new(),
             erasure: erase::Erasure::new(options),
             full_merges: shrink::FullMerges::new(gate, options.serial_full_merges),
             log_growth: log_growth::LogGrowth::new(logged_bytes),
@@ -197,11 +180,8 @@ impl Engine {
             filters: compaction_filter::CompactionFilters::default(),
             merge_delay_ticks: options.merge_delay_ticks,
             replaced: replaced::ReplacedTables::default(),
-            dropped: Vec::new(),
-            freeing: false,
             flushed: Vec::new(),
-            checkpoint: None,
-            checkpointed: None,
+            checkpoints: checkpoint::Checkpoints::default(),
             space: SpaceWatch::new(space, options, shortage),
             failed: false,
             damages: damage::Damages::default(),
@@ -209,8 +189,9 @@ impl Engine {
             backlog_refusals: std::cell::Cell::new(0),
             stats: EngineStats::default(),
         };
-        engine.count_tables();
-        engine.recover_ranges();
+        engine.table_memory.count_tables(&mut engine.cells, &mut engine.cache);
+        let limit_bytes = options.range_limit(space, 0);
+        engine.cells.iter_mut().for_each(|cell| cell.ranges.recover(&mut cell.tables, limit_bytes));
         engine
     }
 
@@ -260,7 +241,7 @@ impl Engine {
     /// Learns that the log has failed. From now on writes are refused; reads go on.
     pub fn fail(&mut self) {
         self.failed = true;
-        self.abort_checkpoint();
+        self.work_due |= self.checkpoints.abort();
     }
 
     /// Must be called about once a second. Failed work is then tried again, and the disk's free space is checked.
@@ -297,12 +278,12 @@ impl Engine {
     /// Appends the jobs that are to be run: cold reads first, then background work. Must be called after every step.
     pub fn take_jobs(&mut self, jobs: &mut Vec<Job>) {
         self.end_step();
-        jobs.append(&mut self.reads);
-        jobs.append(&mut self.slices);
+        self.jobs.take(jobs);
         self.cache.tend();
         if self.refusals.get() >= REFUSALS_PER_TICK.get() {
             self.tick();
         }
+        self.work_due |= self.memtables.take_has_work() || self.damages.needs_surveys();
         if std::mem::take(&mut self.work_due) {
             self.plan(jobs);
         } else if self.replaced.has_waiting() {
@@ -314,7 +295,10 @@ impl Engine {
     pub fn on_job_done(&mut self, JobDone { shard, done }: JobDone, loaded: &mut Vec<Loaded>) {
         assert_eq!(shard, self.shard, "results go back to the engine that gave the job");
         match done {
-            Done::Read(read) => self.read_done(read, loaded),
+            Done::Read(read) => {
+                self.jobs.read_ended();
+                self.read_done(read, loaded);
+            }
             other => self.work_done(other, loaded),
         }
     }
@@ -326,9 +310,9 @@ impl Engine {
 
     /// Closes all memtables, so that the next jobs write everything to tables. None of them stays in memory.
     pub fn freeze_all(&mut self) {
-        for at in 0..self.cells.len() {
-            self.freeze(at);
-            self.retain_nothing(at);
+        for cell in &mut self.cells {
+            self.memtables.freeze(cell);
+            self.memtables.retain_nothing(cell);
         }
     }
 
@@ -371,7 +355,7 @@ impl Engine {
             (cell.oldest_mark, cell.others_mark) = (cost, self.log_growth.others());
         }
         let taken = cell.replay(self.settings.hash_seed, applied, follows_gap);
-        self.active_bytes = self.active_bytes + cell.active.bytes() - before;
+        self.memtables.changed(cell, before);
         taken
     }
 

@@ -14,7 +14,7 @@ const MEMTABLE_PART: usize = 3;
 pub fn skip_log(slot: Slot, skips: bool, engine: &mut Engine) -> bool {
     let at = engine.place(slot);
     if engine.skips_log && engine.cells[at].active.bytes() >= engine.settings.memtable_bytes / MEMTABLE_PART {
-        engine.freeze(at);
+        engine.memtables.freeze(&mut engine.cells[at]);
         engine.space.due = true;
     }
     engine.erasure.note_transfer();
@@ -29,7 +29,7 @@ pub fn flush_unlogged(slot: Slot, engine: &mut Engine) {
     let at = engine.place(slot);
     let cell = &engine.cells[at];
     if cell.unlogged > cell.frozen.front().map_or(cell.flushed, |frozen| frozen.memtable.last()) {
-        engine.freeze(at);
+        engine.memtables.freeze(&mut engine.cells[at]);
         engine.space.due = true;
     }
 }

@@ -36,7 +36,7 @@ pub(crate) struct Cell {
     pub(crate) active: Memtable,
     /// Closed memtables, newest first. They are being flushed or wait for it.
     pub(crate) frozen: VecDeque<Arc<Frozen>>,
-    /// The memtable that was flushed last, if it stays for lookups; see [`super::retained`].
+    /// The memtable that was flushed last, if it stays for lookups; see [`super::memtable_memory`].
     pub(crate) retained: Option<Arc<Frozen>>,
     /// The last position of the memtable that is to stay after its flush.
     pub(crate) to_retain: Option<Lsn>,

@@ -6,16 +6,16 @@
 //!
 //! Each shard makes its part. [`crate::checkpoint::seal`] completes the folder when it has all parts.
 
-use super::{Draft, Engine, cell::Cell};
+use super::{Draft, Engine, cell::Cell, replaced::ReplacedTables};
 use crate::{
     checkpoint::Part,
-    engine::job::{CheckpointJob, Job, Noted, Work},
+    engine::job::{CheckpointJob, Noted, Work},
 };
 use clockwise_core::base::ids::Lsn;
-use std::{io, sync::Arc};
+use std::{io, mem::take, sync::Arc};
 
 /// A checkpoint that is being made.
-pub(crate) struct Making {
+struct Making {
     dir: String,
     /// The position up to which each cell must be flushed; `None` once its tables are noted.
     goals: Vec<Option<Lsn>>,
@@ -23,42 +23,29 @@ pub(crate) struct Making {
 }
 
 impl Making {
-    /// Up to which position merges of a cell may apply durable drops of slots. Until the cell's tables are noted, that
-    /// is not beyond the start of the checkpoint: the checkpoint must contain slots that were dropped later.
-    pub(super) fn drops_until(making: Option<&Making>, at: usize, durable: Lsn) -> Lsn {
-        let goal = making.and_then(|making| making.goals[at]);
-        goal.map_or(durable, |goal| goal.min(durable))
+    fn waits(&self) -> bool {
+        self.goals.iter().any(Option::is_some)
     }
 }
 
-impl Engine {
-    /// Starts a checkpoint of this instant. `dir` is a path on the data folder's disk that no checkpoint has used
-    /// before. False if another checkpoint is being made or the engine has failed. [`Engine::take_checkpoint`] returns
-    /// the result.
-    pub fn checkpoint(&mut self, dir: &str) -> bool {
-        if self.checkpoint.is_some() || self.failed {
-            return false;
-        }
-        self.freeze_all();
-        let goal = |cell: &Cell| cell.frozen.front().map_or(cell.flushed, |frozen| frozen.memtable.last());
-        let goals = self.cells.iter().map(|cell| Some(goal(cell))).collect();
-        self.checkpoint = Some(Making { dir: dir.to_owned(), goals, noted: Vec::new() });
-        for at in 0..self.cells.len() {
-            self.note_for_checkpoint(at);
-        }
-        self.work_due = true;
-        true
-    }
+/// An engine makes one checkpoint at a time.
+#[derive(Default)]
+pub(super) struct Checkpoints {
+    making: Option<Making>,
+    result: Option<io::Result<Part>>,
+}
 
-    /// Returns the checkpoint when it is finished, or the error that stopped it.
-    pub fn take_checkpoint(&mut self) -> Option<io::Result<Part>> {
-        self.checkpointed.take()
+impl Checkpoints {
+    /// Up to which position merges of a cell may apply durable drops of slots. Until the cell's tables are noted, that
+    /// is not beyond the start of the checkpoint: the checkpoint must contain slots that were dropped later.
+    pub(super) fn drops_until(&self, at: usize, durable: Lsn) -> Lsn {
+        let goal = self.making.as_ref().and_then(|making| making.goals[at]);
+        goal.map_or(durable, |goal| goal.min(durable))
     }
 
     /// Records the tables of a cell for the checkpoint, if the cell is flushed exactly up to the checkpoint's goal.
-    pub(super) fn note_for_checkpoint(&mut self, at: usize) {
-        let Some(making) = &mut self.checkpoint else { return };
-        let cell = &self.cells[at];
+    pub(super) fn note(&mut self, at: usize, cell: &Cell, replaced: &mut ReplacedTables) {
+        let Some(making) = &mut self.making else { return };
         // The memtables were closed when the checkpoint started, so every cell reaches exactly this position.
         if making.goals[at] != Some(cell.flushed) {
             return;
@@ -70,31 +57,52 @@ impl Engine {
             tables: cell.tables.clone(),
             slots: Arc::clone(&cell.flushed_slots),
         };
-        making.noted.push(Noted { cell: cell.number, manifest, _pin: self.replaced.pin(&cell.tables) });
+        making.noted.push(Noted { cell: cell.number, manifest, _pin: replaced.pin(&cell.tables) });
     }
 
-    /// Appends the job that makes the folder, once all cells are noted.
-    pub(super) fn plan_checkpoint(&mut self, jobs: &mut Vec<Job>) {
-        let ready =
-            |making: &mut Making| making.goals.iter().all(Option::is_none) && !making.noted.is_empty();
-        let Some(making) = self.checkpoint.as_mut().filter(|making| !making.dir.is_empty()) else { return };
-        if ready(making) {
-            let (dir, cells) = (std::mem::take(&mut making.dir), std::mem::take(&mut making.noted));
-            jobs.push(Job::of(self.shard, Work::Checkpoint(CheckpointJob { dir, cells })));
+    /// The job that makes the folder, once all cells are noted.
+    pub(super) fn take_job(&mut self) -> Option<Work> {
+        let making =
+            self.making.as_mut().filter(|it| !it.dir.is_empty() && !it.waits() && !it.noted.is_empty())?;
+        Some(Work::Checkpoint(CheckpointJob { dir: take(&mut making.dir), cells: take(&mut making.noted) }))
+    }
+
+    /// Aborts a checkpoint that waits for flushes, because flushes fail. Returns whether there was one.
+    pub(super) fn abort(&mut self) -> bool {
+        let waits = self.making.as_ref().is_some_and(Making::waits);
+        if waits {
+            self.end(Err(io::Error::other("the engine failed, or its disk takes nothing")));
         }
+        waits
     }
 
-    /// Aborts a checkpoint that waits for flushes, because flushes fail.
-    pub(super) fn abort_checkpoint(&mut self) {
-        let waits = |making: &Making| making.goals.iter().any(Option::is_some);
-        if self.checkpoint.as_ref().is_some_and(waits) {
-            self.checkpoint_done(Err(io::Error::other("the engine failed, or its disk takes nothing")));
-            self.work_due = true;
+    pub(super) fn end(&mut self, result: io::Result<Part>) {
+        self.making = None;
+        self.result = Some(result);
+    }
+}
+
+impl Engine {
+    /// Starts a checkpoint of this instant. `dir` is a path on the data folder's disk that no checkpoint has used
+    /// before. False if another checkpoint is being made or the engine has failed. [`Engine::take_checkpoint`] returns
+    /// the result.
+    pub fn checkpoint(&mut self, dir: &str) -> bool {
+        if self.checkpoints.making.is_some() || self.failed {
+            return false;
         }
+        self.freeze_all();
+        let goal = |cell: &Cell| cell.frozen.front().map_or(cell.flushed, |frozen| frozen.memtable.last());
+        let goals = self.cells.iter().map(|cell| Some(goal(cell))).collect();
+        self.checkpoints.making = Some(Making { dir: dir.to_owned(), goals, noted: Vec::new() });
+        for (at, cell) in self.cells.iter().enumerate() {
+            self.checkpoints.note(at, cell, &mut self.replaced);
+        }
+        self.work_due = true;
+        true
     }
 
-    pub(super) fn checkpoint_done(&mut self, result: io::Result<Part>) {
-        self.checkpoint = None;
-        self.checkpointed = Some(result);
+    /// Returns the checkpoint when it is finished, or the error that stopped it.
+    pub fn take_checkpoint(&mut self) -> Option<io::Result<Part>> {
+        self.checkpoints.result.take()
     }
 }

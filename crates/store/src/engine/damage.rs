@@ -5,11 +5,11 @@
 //! blocks have been dropped durably, no live data is lost with these blocks. The table is then rewritten without them, or deleted. A broken
 //! table, of which nothing can be read, is deleted when all slots of its range have been dropped.
 
-use super::Engine;
+use super::{Engine, cell::Cell};
 use crate::{
     damage::SlotRange,
     drops::Drops,
-    engine::job::{Job, Work},
+    engine::job::Work,
     table::{Damage, Table},
 };
 use clockwise_core::records::{slot::Slot, storage::LoadError};
@@ -77,6 +77,77 @@ impl Damages {
         };
         !table.is_broken() && self.known.get(&table.owner()).is_none_or(sound)
     }
+
+    /// Notes that a lookup or a page in this slot has met damage in a table.
+    pub(super) fn note(&mut self, cell: &Cell, owner: u64, slot: Slot) {
+        let known = self.known.get(&owner);
+        let reported =
+            |known: &TableDamage| known.looking || known.ranges.iter().any(|range| range.contains(slot));
+        if !known.is_some_and(reported) {
+            self.start_survey(cell, owner, false);
+        }
+    }
+
+    /// Notes that a merge, which applied these drops, has met damage in a table.
+    pub(super) fn note_unmergeable(&mut self, cell: &Cell, table: &Table, drops: &Drops) {
+        // If the table is not mergeable, known damage explains the failure and no survey is needed.
+        if self.is_mergeable(table, drops) {
+            self.start_survey(cell, table.owner(), true);
+        }
+    }
+
+    fn start_survey(&mut self, cell: &Cell, owner: u64, by_merge: bool) {
+        let table = cell.tables.iter().find(|table| table.owner() == owner);
+        // Recovery has already reported all slots of a broken table.
+        let Some(table) = table.filter(|table| !table.is_broken()) else { return };
+        let known = self.known.entry(owner).or_default();
+        (known.looking, known.by_merge) = (true, by_merge);
+        self.due.push(Arc::clone(table));
+    }
+
+    /// Takes the result of a survey.
+    pub(super) fn survey_done(&mut self, owner: u64, damage: &[Damage], cells: &mut [Cell]) {
+        // If the disk failed to read a block, the block may still be undamaged.
+        let damaged = damage.iter().filter(|block| block.error == LoadError::Damaged);
+        let mut ranges: Vec<SlotRange> = Vec::new();
+        for range in damaged.map(|block| SlotRange { first: block.first, last: block.last }) {
+            match ranges.last_mut().filter(|last| range.first <= last.last) {
+                Some(last) => last.last = last.last.max(range.last),
+                None => ranges.push(range),
+            }
+        }
+        // The table may have been replaced meanwhile.
+        let Some(known) = self.known.get_mut(&owner) else { return };
+        let new: Vec<SlotRange> =
+            ranges.iter().filter(|range| !known.ranges.contains(range)).copied().collect();
+        known.looking = false;
+        known.given_up |= std::mem::take(&mut known.by_merge) && new.is_empty();
+        known.ranges = ranges;
+        if known.ranges.is_empty() && !known.given_up {
+            // The survey did not see the damage again. The next lookup that meets it starts another survey.
+            self.known.remove(&owner);
+        }
+        self.report(new.into_iter(), cells);
+    }
+
+    pub(super) fn needs_surveys(&self) -> bool {
+        !self.due.is_empty()
+    }
+
+    pub(super) fn take_surveys(&mut self) -> impl Iterator<Item = Work> {
+        self.due.drain(..).map(Work::Survey)
+    }
+
+    /// Reports those of the damaged slots that are in these cells. Their sums become unknown, because they include records that can no
+    /// longer be read.
+    fn report(&mut self, ranges: impl Iterator<Item = SlotRange>, cells: &mut [Cell]) {
+        for range in ranges {
+            if let Some(cell) = cells.iter_mut().find(|cell| cell.number == range.first.cell()) {
+                cell.distrust_all(range);
+                self.found.push(range);
+            }
+        }
+    }
 }
 
 impl Engine {
@@ -95,84 +166,8 @@ impl Engine {
     /// Takes over the damage that recovery has found in this engine's cells. `lost` is the part that was found in the
     /// log.
     pub(crate) fn begin_damaged(&mut self, ranges: &[SlotRange], lost: &[SlotRange]) {
-        let (shards, shard) = (self.settings.shards, self.shard);
-        let own = |range: &&SlotRange| usize::from(range.first.cell()) % shards == shard;
-        let own_of = |ranges: &[SlotRange]| ranges.iter().filter(own).copied().collect::<Vec<_>>();
-        let found = own_of(ranges);
-        self.distrust(&found);
-        self.damages.found.extend(found);
-        self.damages.lost.extend(own_of(lost));
-    }
-
-    /// Marks the sums of damaged slots as unknown, because they include records that can no longer be read.
-    fn distrust(&mut self, ranges: &[SlotRange]) {
-        for range in ranges {
-            let place = self.place(range.first);
-            self.cells[place].distrust_all(*range);
-        }
-    }
-
-    /// Notes that a lookup or a page in this slot has met damage in a table.
-    pub(super) fn note_damaged(&mut self, place: usize, owner: u64, slot: Slot) {
-        let known = self.damages.known.get(&owner);
-        let reported =
-            |known: &TableDamage| known.looking || known.ranges.iter().any(|range| range.contains(slot));
-        if !known.is_some_and(reported) {
-            self.start_survey(place, owner, false);
-        }
-    }
-
-    /// Notes that a merge, which applied these drops, has met damage in a table.
-    pub(super) fn note_unmergeable(&mut self, place: usize, table: &Table, drops: &Drops) {
-        // If the table is not mergeable, known damage explains the failure and no survey is needed.
-        if self.damages.is_mergeable(table, drops) {
-            self.start_survey(place, table.owner(), true);
-        }
-    }
-
-    fn start_survey(&mut self, place: usize, owner: u64, by_merge: bool) {
-        let table = self.cells[place].tables.iter().find(|table| table.owner() == owner);
-        // Recovery has already reported all slots of a broken table.
-        let Some(table) = table.filter(|table| !table.is_broken()) else { return };
-        let known = self.damages.known.entry(owner).or_default();
-        (known.looking, known.by_merge) = (true, by_merge);
-        self.damages.due.push(Arc::clone(table));
-        self.work_due = true;
-    }
-
-    pub(super) fn plan_surveys(&mut self, jobs: &mut Vec<Job>) {
-        jobs.extend(self.damages.due.drain(..).map(|table| Job::of(self.shard, Work::Survey(table))));
-    }
-
-    /// Takes the result of a survey.
-    pub(super) fn survey_done(&mut self, owner: u64, damage: &[Damage]) {
-        // If the disk failed to read a block, the block may still be undamaged.
-        let damaged = damage.iter().filter(|block| block.error == LoadError::Damaged);
-        let mut ranges: Vec<SlotRange> = Vec::new();
-        for range in damaged.map(|block| SlotRange { first: block.first, last: block.last }) {
-            match ranges.last_mut().filter(|last| range.first <= last.last) {
-                Some(last) => last.last = last.last.max(range.last),
-                None => ranges.push(range),
-            }
-        }
-        // The table may have been replaced meanwhile.
-        let Some(known) = self.damages.known.get_mut(&owner) else { return };
-        let new: Vec<SlotRange> =
-            ranges.iter().filter(|range| !known.ranges.contains(range)).copied().collect();
-        known.looking = false;
-        known.given_up |= std::mem::take(&mut known.by_merge) && new.is_empty();
-        known.ranges = ranges;
-        if known.ranges.is_empty() && !known.given_up {
-            // The survey did not see the damage again. The next lookup that meets it starts another survey.
-            self.damages.known.remove(&owner);
-        }
-        self.distrust(&new);
-        self.damages.found.extend(new);
-    }
-
-    /// How many tables are damaged, as far as is known.
-    pub(super) fn damaged_tables(&self) -> u64 {
-        let tables = self.cells.iter().flat_map(|cell| &cell.tables);
-        tables.filter(|table| self.damages.is_damaged(table)).count() as u64
+        self.damages.report(ranges.iter().copied(), &mut self.cells);
+        let is_own = |range: &&SlotRange| self.places[usize::from(range.first.cell())].is_some();
+        self.damages.lost.extend(lost.iter().filter(is_own));
     }
 }

@@ -21,15 +21,14 @@
 //! A job searches the tables that existed when it started. When it returns, everything that was written or flushed meanwhile is searched
 //! first. So a lookup never returns a state that is older than its start, in whatever order jobs finish.
 
-#[cfg(doc)]
-use super::cell::Cell;
 use super::{
-    Engine, memtable,
+    Engine,
+    cell::Cell,
+    memtable,
     search::{Search, Searcher, Unread},
 };
 use crate::{
-    engine::job::{Job, ReadDone, ReadJob, Reading, Work},
-    limits::BUSY_READS,
+    engine::job::{ReadDone, ReadJob, Reading},
     table::{self, Guess, KeyRef, Place},
 };
 use bytes::Bytes;
@@ -125,7 +124,7 @@ impl Engine {
 
     /// Searches the tables for a key that no memtable has.
     fn search(&mut self, place: usize, key: KeyRef<'_>) -> Search {
-        self.searches.reader.is_disk_busy = self.reads_running >= BUSY_READS.get();
+        self.searches.reader.is_disk_busy = self.jobs.is_disk_busy();
         self.searches.cold_keys.note_search();
         let searcher = Searcher {
             cell: &self.cells[place],
@@ -148,20 +147,8 @@ impl Engine {
     }
 
     /// Makes the rest of a lookup a job.
-    pub(super) fn read_on_disk(
-        &mut self,
-        id: JobId,
-        place: usize,
-        key: KeyRef<'_>,
-        unread: Unread,
-        probe: Probe,
-    ) {
-        let job = self.read_job(id, place, key, unread, probe);
-        self.reads.push(Job::of(self.shard, Work::Read(job)));
-    }
-
-    fn read_job(
-        &mut self,
+    pub(super) fn read_job(
+        &self,
         id: JobId,
         place: usize,
         key: KeyRef<'_>,
@@ -172,7 +159,7 @@ impl Engine {
         let shown = cell.tables[unread.from..cell.ranges.of_key(key).end]
             .iter()
             .filter(|table| !cell.hides(key.slot, table.info().newest));
-        let job = ReadJob {
+        ReadJob {
             id,
             slot: key.slot,
             key: Bytes::copy_from_slice(key.key),
@@ -183,9 +170,7 @@ impl Engine {
             drops_over: cell.drops_over,
             probe,
             alone_bytes: self.cache.alone_bytes(),
-        };
-        self.reads_running += 1;
-        job
+        }
     }
 
     /// Looks up a key, and reads the disk on this thread.
@@ -210,26 +195,19 @@ impl Engine {
     pub(super) fn read_done(&mut self, done: ReadDone, loaded: &mut Vec<Loaded>) {
         let ReadDone { job, result, reading, damaged } = done;
         let Reading { probe, blocks, is_alone, false_blocks, .. } = reading;
-        self.reads_running -= 1;
         let place = self.place(job.slot);
         self.stats.blocks_read += blocks.len() as u64 + u64::from(is_alone);
         self.stats.bloom_skips += u64::from(probe.bloom_skips - job.probe.bloom_skips);
         self.stats.bloom_false += false_blocks;
         if let Some(owner) = damaged {
-            self.note_damaged(place, owner, job.slot);
+            self.damages.note(&self.cells[place], owner, job.slot);
         }
         let key = KeyRef { slot: job.slot, key: &job.key };
         let cell = &self.cells[place];
-        let is_outdated = cell.flushed > job.flushed && self.may_be_newer(place, key, job.flushed);
+        let is_outdated = cell.flushed > job.flushed && cell.may_be_newer(key, job.flushed);
         let is_current = !is_outdated && cell.in_memory(self.settings.hash_seed, key).is_none();
-        self.cache_read_result(
-            place,
-            key,
-            job.stage,
-            if is_current { &result } else { &Ok(None) },
-            blocks,
-            is_alone,
-        );
+        let found = if is_current { &result } else { &Ok(None) };
+        self.cache_read_result(place, key, job.stage, found, blocks, is_alone);
         let cell = &self.cells[place];
         let (result, lsn, probe) = if let Some(entry) = cell.in_memory(self.settings.hash_seed, key) {
             // Written since the lookup started, so it is newer than anything on disk.
@@ -239,7 +217,9 @@ impl Engine {
             match self.search(place, key) {
                 Search::Record(record, probe) => (Ok(Some(record)), Lsn(0), probe),
                 Search::Answer(record, probe) => (Ok(record), Lsn(0), probe),
-                Search::Disk(unread, probe) => return self.read_on_disk(job.id, place, key, unread, probe),
+                Search::Disk(unread, probe) => {
+                    return self.jobs.push_read(self.read_job(job.id, place, key, unread, probe));
+                }
             }
         } else {
             (result, Lsn(0), probe)
@@ -296,15 +276,17 @@ impl Engine {
             }
         }
     }
+}
 
+impl Cell {
     /// Whether tables that were flushed after a position could have an entry for the key.
-    fn may_be_newer(&self, place: usize, key: KeyRef<'_>, flushed: Lsn) -> bool {
-        if self.cells[place].merged > flushed {
+    fn may_be_newer(&self, key: KeyRef<'_>, flushed: Lsn) -> bool {
+        if self.merged > flushed {
             // A newer table may have had a deletion marker for the key, and the merge may have removed that marker.
             return true;
         }
         let hash = table::hash(key);
-        let newer = self.cells[place].tables.iter().filter(|table| table.info().newest > flushed);
-        newer.into_iter().any(|table| table.guess(key, hash) != Guess::Absent)
+        let mut newer = self.tables.iter().filter(|table| table.info().newest > flushed);
+        newer.any(|table| table.guess(key, hash) != Guess::Absent)
     }
 }

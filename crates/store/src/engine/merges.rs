@@ -4,7 +4,6 @@
 use super::{
     Engine,
     cell::Edit,
-    checkpoint::Making,
     compaction::{self, Run},
     erase,
     memory::Builds,
@@ -67,12 +66,6 @@ impl Engine {
     /// Sets [`Options::allows_key_ranges`](crate::Options::allows_key_ranges) while the engine runs.
     pub fn allow_key_ranges(&mut self) {
         self.settings.options.allows_key_ranges = true;
-    }
-
-    /// Finds the key ranges when an engine starts.
-    pub(super) fn recover_ranges(&mut self) {
-        let limit_bytes = self.settings.options.range_limit(self.space.last, 0);
-        self.cells.iter_mut().for_each(|cell| cell.ranges.recover(&mut cell.tables, limit_bytes));
     }
 
     /// Whether a merge can read these tables, and certainly has space.
@@ -152,7 +145,7 @@ impl Engine {
                 true => {
                     Some(sizes.iter().take_while(|run| run.mergeable).count()).filter(|count| *count > 1)?
                 }
-                false => compaction::pick(&sizes, self.tables_are_over_their_memory()),
+                false => compaction::pick(&sizes, self.table_memory.is_over_plan()),
             };
             let count: usize = runs(tables).take(picked).map(<[_]>::len).sum();
             (count > 0).then_some((sizes.len(), count, at, range.start))
@@ -195,7 +188,7 @@ impl Engine {
                 continue;
             }
             tables += cell.tables.len();
-            let until = Making::drops_until(self.checkpoint.as_ref(), at, self.durable);
+            let until = self.checkpoints.drops_until(at, self.durable);
             let drops = cell.durable_drops(until);
             if let Some(waste) =
                 reclaim::most_wasteful(cell, &drops, &self.damages, free_bytes_if_full, erases)
@@ -241,7 +234,7 @@ impl Engine {
 
     /// The drops of slots that a merge in this cell applies.
     pub(super) fn drops_to_apply(&self, at: usize) -> Drops {
-        self.cells[at].durable_drops(Making::drops_until(self.checkpoint.as_ref(), at, self.durable))
+        self.cells[at].durable_drops(self.checkpoints.drops_until(at, self.durable))
     }
 
     pub(super) fn merge(&mut self, at: usize, tables: Range<usize>, nothing_left: bool, jobs: &mut Vec<Job>) {
@@ -266,7 +259,7 @@ impl Engine {
         let (drops, filters) = (self.drops_to_apply(at), self.filters.in_force(&self.cells[at]));
         if !filters.is_empty() {
             // Lookups would still find the filtered records there.
-            self.retain_nothing(at);
+            self.memtables.retain_nothing(&mut self.cells[at]);
         }
         let cell = &mut self.cells[at];
         let end = cell
@@ -311,7 +304,7 @@ impl Engine {
                 }
                 match failure {
                     Some(merge) if merge.error == LoadError::Damaged => {
-                        self.note_unmergeable(at, &inputs[merge.input], &drops);
+                        self.damages.note_unmergeable(&self.cells[at], &inputs[merge.input], &drops);
                     }
                     _ => self.cells[at].work.resting = true,
                 }

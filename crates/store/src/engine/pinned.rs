@@ -2,7 +2,7 @@
 
 use super::{
     Engine,
-    job::{Job, Work},
+    job::Work,
     memtable::{Memtable, MemtableEntry},
     replaced::PinnedTables,
 };
@@ -36,7 +36,7 @@ struct CellPin {
 /// Pins the cell whose first slot is `first`.
 pub fn pin_cell(first: Slot, engine: &mut Engine) -> Box<dyn PinnedCell> {
     let at = engine.place(first);
-    engine.freeze_unless_small(at);
+    engine.memtables.freeze_if_large(&mut engine.cells[at], None);
     let cell = &engine.cells[at];
     let active = sorted(&cell.active);
     let mut memtables = vec![(cell.active.last(), SortedEntries::new(Box::new(|| active)))];
@@ -56,10 +56,7 @@ pub fn pin_cell(first: Slot, engine: &mut Engine) -> Box<dyn PinnedCell> {
 
 /// See [`Pinning::run`](clockwise_core::records::storage::Pinning::run).
 pub fn run_on_pin(slot: Slot, work: PinnedWork, engine: &mut Engine) -> JobId {
-    let id = JobId(engine.next_job);
-    engine.next_job += 1;
-    engine.slices.push(Job::of(engine.shard, Work::Pinned(id, slot, work)));
-    id
+    engine.jobs.start(|id| Work::Pinned(id, slot, work))
 }
 
 /// Whether the disk is nearly full, and the pin keeps a table that a merge has replaced.

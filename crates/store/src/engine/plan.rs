@@ -11,24 +11,19 @@ use super::{
     cell::{Cell, Edit},
     damage::Damages,
     memory::Builds,
-    memtable::FEW_ENTRIES,
     ranges::{file_bytes, runs},
 };
 use crate::{
     disk::Space,
     engine::job::{
-        Done, FlushDone, FlushJob, Flushing, FreeJob, InstallJob, Installed, Job, Markers, NextManifest,
-        Output, Work,
+        Done, FlushDone, FlushJob, Flushing, InstallJob, Installed, Job, Markers, NextManifest, Output, Work,
     },
     error::is_full_or_read_only,
     limits::{FLUSH_BYTES, SLOW_RUNS, TABLES, stall_runs},
     log::Flushed,
     options::Options,
 };
-use clockwise_core::{
-    records::slot::Slot,
-    records::storage::{LoadError, Loaded},
-};
+use clockwise_core::records::storage::{LoadError, Loaded};
 use std::{io, sync::Arc};
 
 /// On a full disk the log is kept within this part of the reserve.
@@ -46,14 +41,6 @@ fn most_runs(cell: &Cell, damages: &Damages) -> usize {
 }
 
 impl Engine {
-    /// Closes the memtable that takes the most memory.
-    pub(super) fn freeze_largest(&mut self) {
-        let largest = (0..self.cells.len()).max_by_key(|&at| self.cells[at].active.bytes());
-        if let Some(at) = largest {
-            self.freeze(at);
-        }
-    }
-
     /// Flushes what keeps too much of the other shards' log. Call it as the log grows: a small disk can fill between two ticks.
     pub fn bound_log(&mut self) {
         self.log_growth.exchange(self.stats.logged_bytes);
@@ -67,13 +54,12 @@ impl Engine {
             bound = bound.min(self.space.reserve_bytes / LOG_PART_WHEN_FULL / self.settings.shards as u64);
         }
         let (others, whole) = (self.log_growth.others(), bound.saturating_mul(self.settings.shards as u64));
-        for at in 0..self.cells.len() {
-            let cell = &mut self.cells[at];
+        for cell in &mut self.cells {
             if !cell.active.is_untouched()
                 && (logged.saturating_sub(cell.oldest_mark) > bound || others - cell.others_mark > whole)
             {
                 cell.to_retain = Some(cell.active.last());
-                self.freeze(at);
+                self.memtables.freeze(cell);
             }
         }
     }
@@ -81,48 +67,14 @@ impl Engine {
     /// Flushes what keeps the oldest segment, because no further writes will cause that.
     pub(super) fn free_log_if_exhausted(&mut self) {
         if self.space.is_exhausted(self.settings.options.fitting_segment_bytes()) {
-            for at in 0..self.cells.len() {
-                let cell = &self.cells[at];
+            for cell in &mut self.cells {
                 if cell.frozen.is_empty() && self.space.shortage.is_blocking(cell.number) {
-                    self.freeze(at);
+                    self.memtables.freeze(cell);
                 }
             }
             self.space.shortage.report();
             // A repeated notice makes an idle log see the report.
             self.flushed.push(Flushed { cell: self.cells[0].number, lsn: self.cells[0].flushed });
-        }
-    }
-
-    pub(super) fn freeze(&mut self, at: usize) {
-        if !self.cells[at].active.is_untouched() {
-            let bytes = self.cells[at].freeze();
-            self.active_bytes -= bytes;
-            self.frozen_bytes += bytes;
-            self.work_due = true;
-        }
-    }
-
-    /// Closes a cell's memtable if it has too many entries to visit in one step, or if very many drops of the same
-    /// slots have piled up.
-    pub(super) fn freeze_unless_small(&mut self, at: usize) {
-        self.freeze_if(at, self.cells[at].active.len() > FEW_ENTRIES.get());
-    }
-
-    /// Closes a cell's memtable if it has too many entries of a slot to visit them in one step.
-    pub(super) fn freeze_if_slot_is_large(&mut self, at: usize, slot: Slot) {
-        self.freeze_if(at, self.slot_is_large(at, slot));
-    }
-
-    /// Whether a cell's memtable has too many entries of a slot to visit them in one step.
-    pub(super) fn slot_is_large(&self, at: usize, slot: Slot) -> bool {
-        let active = &self.cells[at].active;
-        // Counting visits some thousand entries.
-        active.len() > FEW_ENTRIES.get() && active.count_of(slot) > FEW_ENTRIES.get()
-    }
-
-    fn freeze_if(&mut self, at: usize, many: bool) {
-        if many || self.cells[at].earlier_drops() > FEW_ENTRIES.get() {
-            self.freeze(at);
         }
     }
 
@@ -162,7 +114,7 @@ impl Engine {
             jobs.push(Job::of(self.shard, Work::Space(Arc::clone(&self.space.shortage))));
         }
         self.remove_unused(jobs);
-        self.plan_surveys(jobs);
+        jobs.extend(self.damages.take_surveys().map(|work| Job::of(self.shard, work)));
         let runs = self.cells.iter().map(|cell| most_runs(cell, &self.damages)).max().unwrap_or_default();
         let slow = runs.saturating_sub(SLOW_RUNS.get()) * 1_000 / (stall_runs() - SLOW_RUNS.get());
         self.pressure_of_runs = slow.min(1_000) as u32;
@@ -171,7 +123,7 @@ impl Engine {
         }
         self.plan_install(jobs);
         self.plan_flush(jobs);
-        self.plan_checkpoint(jobs);
+        jobs.extend(self.checkpoints.take_job().map(|work| Job::of(self.shard, work)));
         // A merge takes time in proportion to the data. The start does not wait for one, unless flushes have to.
         if self.is_recovering() && runs < stall_runs() {
             return;
@@ -185,13 +137,7 @@ impl Engine {
     /// Appends jobs that free memtables and tables that nothing uses any more.
     pub(super) fn remove_unused(&mut self, jobs: &mut Vec<Job>) {
         let shard = self.shard;
-        // Memtables are freed one after the other, so that little memory is freed between two steps.
-        if !self.freeing
-            && let Some(frozen) = self.dropped.pop()
-        {
-            self.freeing = true;
-            jobs.push(Job::of(shard, Work::Free(FreeJob::Whole(frozen))));
-        }
+        jobs.extend(self.memtables.next_to_free().map(|job| Job::of(shard, Work::Free(job))));
         let urgent = self.is_removal_urgent();
         let mut freed = 0;
         jobs.extend(self.replaced.take_unused().into_iter().map(|table| {
@@ -199,8 +145,7 @@ impl Engine {
             Job::of(shard, Work::Remove { table, urgent })
         }));
         if freed > 0 {
-            self.table_memory.held_bytes -= freed;
-            self.fit_cache();
+            self.table_memory.freed(freed, &mut self.cache);
         }
     }
 
@@ -288,39 +233,38 @@ impl Engine {
                     self.stats.damaged_reads += 1;
                 }
                 for owner in damaged {
-                    self.note_damaged(self.place(page.slot), owner, page.slot);
+                    self.damages.note(&self.cells[self.place(page.slot)], owner, page.slot);
                 }
                 loaded.push(Loaded::Page(page));
             }
             Done::Flush(done) => {
                 self.flushing = false;
                 let tables = done.iter().filter_map(|done| done.result.as_ref().ok()).flatten();
-                self.table_memory.flushed(tables);
-                self.fit_cache();
+                self.table_memory.flushed(tables, &mut self.cache);
                 done.into_iter().for_each(|done| self.flush_done(done));
             }
             Done::Compacting(mut job) => {
                 job.urgent = self.pressure() > 0;
-                self.slices.push(Job::of(self.shard, Work::Compact(job)));
+                self.jobs.push_slice(Work::Compact(job));
             }
             Done::Freeing { rest, bytes } => {
-                self.frozen_bytes -= bytes;
-                match rest {
-                    Some(rest) => self.slices.push(Job::of(self.shard, Work::Free(rest))),
-                    None => self.freeing = false,
-                }
+                self.memtables.freed(bytes, rest.is_none());
+                rest.into_iter().for_each(|rest| self.jobs.push_slice(Work::Free(rest)));
             }
             Done::Compact(done) => {
-                self.table_memory.merged(done.plan.promised_bytes, done.result.iter().flatten());
-                self.fit_cache();
+                self.table_memory.merged(
+                    done.plan.promised_bytes,
+                    done.result.iter().flatten(),
+                    &mut self.cache,
+                );
                 self.compact_done(done);
             }
             Done::Install { cells, result } => self.install_done(cells, result),
-            Done::Checkpoint(result) => self.checkpoint_done(result),
-            Done::Survey { owner, damage } => self.survey_done(owner, &damage),
+            Done::Checkpoint(result) => self.checkpoints.end(result),
+            Done::Survey { owner, damage } => self.damages.survey_done(owner, &damage, &mut self.cells),
             Done::Truncating(mut job) => {
                 job.urgent = self.is_removal_urgent();
-                self.slices.push(Job::of(self.shard, Work::Truncate(job)));
+                self.jobs.push_slice(Work::Truncate(job));
             }
             Done::Remove(result) => {
                 self.replaced.removed();
@@ -350,7 +294,7 @@ impl Engine {
             }
             Installed::Not(error) => {
                 self.note_failure(&error);
-                self.abort_checkpoint();
+                self.work_due |= self.checkpoints.abort();
                 places.for_each(|at| self.cells[at].work.resting = true);
             }
             // The disk may have the old or the new manifest, and the engine must not rely on either.
@@ -382,7 +326,7 @@ impl Engine {
         self.stats.failed_jobs += 1;
         if is_full_or_read_only(error.kind()) {
             self.space.refuses = true;
-            self.abort_checkpoint();
+            self.work_due |= self.checkpoints.abort();
         }
     }
 
@@ -397,7 +341,7 @@ impl Engine {
             cell.work.flushing = false;
             let frozen = cell.frozen.pop_back().expect("the memtable stays until its table is visible");
             self.flushed.push(Flushed { cell: cell.number, lsn: next.flushed });
-            self.retire(at, frozen);
+            self.memtables.retire(&mut self.cells, at, frozen);
         }
         let cell = &mut self.cells[at];
         if let Some(compaction) = &next.compaction {
@@ -415,6 +359,6 @@ impl Engine {
         }
         cell.forget_drops(|table| self.damages.slots_of(table).collect());
         cell.work.reclaim_due = true;
-        self.note_for_checkpoint(at);
+        self.checkpoints.note(at, cell, &mut self.replaced);
     }
 }

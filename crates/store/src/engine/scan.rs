@@ -119,10 +119,8 @@ impl Engine {
         let at = self.place(range.first);
         // The scan copies its entries from the active memtable. If there are too many, the memtable is closed instead.
         let newer = filter.and_then(|filter| few_newer(&self.cells[at].active, &range, filter));
-        match range.only_slot() {
-            _ if newer.is_some() => {}
-            Some(slot) => self.freeze_if_slot_is_large(at, slot),
-            None => self.freeze_unless_small(at),
+        if newer.is_none() {
+            self.memtables.freeze_if_large(&mut self.cells[at], range.only_slot());
         }
         self.cells[at].active.expect_scans();
         let cell = &self.cells[at];

@@ -11,8 +11,6 @@ pub(super) struct Settings {
     /// When the active memtables take this much memory, the largest one is flushed. The rest of the budget has space for the
     /// memtable of one cell.
     pub(super) flush_bytes: usize,
-    /// The budget for indexes, filters and the cache.
-    pub(super) cache_bytes: usize,
     pub(super) log_bytes: u64,
     pub(super) space_check_bytes: u64,
     pub(super) hash_seed: u64,
@@ -40,7 +38,6 @@ impl Settings {
             shards,
             memtable_bytes,
             flush_bytes: ((memtable_bytes * cells / (cells + 1)) as u64).min(memtable::MOST_BYTES) as usize,
-            cache_bytes: options.cache_bytes / shards,
             log_bytes: options.log_bytes / shards as u64,
             space_check_bytes: crate::limits::SPACE_CHECK_BYTES.get().min(options.segment_bytes),
             hash_seed: options.hash_seed,

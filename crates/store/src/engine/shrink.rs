@@ -3,6 +3,7 @@
 
 use super::{
     Engine,
+    cell::Cell,
     ranges::{file_bytes, runs},
 };
 use crate::{engine::job::Job, table::Table};
@@ -57,6 +58,12 @@ struct ShrinkRequest {
     merges: bool,
     /// Tables from this number on were begun after the flush, once that is complete. A range that has no others is done.
     merged_from: Option<u64>,
+}
+
+impl ShrinkRequest {
+    fn is_flushed(self, cells: &[Cell]) -> bool {
+        cells[self.at].frozen.back().is_none_or(|frozen| frozen.memtable.last() > self.until)
+    }
 }
 
 /// An engine's part in the merges that include the oldest table of a cell.
@@ -154,7 +161,7 @@ impl Engine {
     /// earlier request.
     pub fn shrink(&mut self, of: Slot, merges: bool) {
         let at = self.place(of);
-        self.freeze(at);
+        self.memtables.freeze(&mut self.cells[at]);
         let until = self.cells[at].frozen.front().map_or(Lsn(0), |frozen| frozen.memtable.last());
         self.full_merges.replace_request(Some(ShrinkRequest { at, until, merges, merged_from: None }));
         self.work_due = true;
@@ -163,7 +170,7 @@ impl Engine {
     /// Whether the work of [`Engine::shrink`] is under way. Also makes a merge that waits for another shard try again.
     pub fn poll_shrink(&mut self) -> bool {
         self.work_due |= self.full_merges.request.is_some();
-        self.full_merges.request.is_some_and(|request| request.merges || !self.is_flushed(request))
+        self.full_merges.request.is_some_and(|request| request.merges || !request.is_flushed(&self.cells))
             || self.full_merges.runs_request
     }
 
@@ -172,14 +179,10 @@ impl Engine {
         !self.replaced.is_empty()
     }
 
-    fn is_flushed(&self, request: ShrinkRequest) -> bool {
-        self.cells[request.at].frozen.back().is_none_or(|frozen| frozen.memtable.last() > request.until)
-    }
-
     /// Starts the next requested merge once its cell is flushed.
     pub(super) fn plan_shrink(&mut self, jobs: &mut Vec<Job>) {
         let Some(request) = self.full_merges.request.filter(|request| request.merges) else { return };
-        if !self.is_flushed(request) {
+        if !request.is_flushed(&self.cells) {
             return;
         }
         let (at, cell) = (request.at, &self.cells[request.at]);

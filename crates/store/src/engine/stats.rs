@@ -101,25 +101,23 @@ impl Engine {
     pub fn stats(&self) -> EngineStats {
         let mut stats = self.stats;
         stats.refusals = self.backlog_refusals.get();
-        stats.active_bytes = self.active_bytes as u64;
-        stats.frozen_bytes = self.frozen_bytes as u64;
-        stats.retained_bytes = self.retained_bytes as u64;
+        [stats.active_bytes, stats.frozen_bytes, stats.retained_bytes] = self.memtables.bytes();
         stats.cache_bytes = self.cache.used_bytes() as u64;
         stats.record_bytes = self.cache.record_bytes() as u64;
         stats.records = self.cache.records() as u64;
-        stats.index_bytes = self.table_memory.held_bytes as u64;
+        stats.index_bytes = self.table_memory.held_bytes() as u64;
         stats.disk_full = self.space.is_full();
         stats.disk_free_bytes = self.space.last.available_bytes;
         stats.disk_total_bytes = self.space.last.total_bytes;
         stats.disk_reserve_bytes = self.space.reserve_bytes;
         stats.pressure = u64::from(self.pressure());
-        stats.damaged_tables = self.damaged_tables();
         for cell in &self.cells {
             stats.tables += cell.tables.len() as u64;
             stats.most_tables = stats.most_tables.max(cell.tables.len() as u64);
             stats.backlog += cell.frozen.len() as u64;
             for table in &cell.tables {
                 stats.table_bytes += table.info().file_bytes;
+                stats.damaged_tables += u64::from(self.damages.is_damaged(table));
                 stats.table_entries += table.info().entries;
             }
         }

@@ -1,7 +1,14 @@
 //! The engine as the [`Storage`] of a shard.
 
-use super::{Engine, ScanRange, cell, memtable};
-use crate::{limits::PENDING_LOG_BYTES, table::KeyRef};
+use super::{
+    Engine, ScanRange, cell,
+    job::{ExpiryPageJob, Work},
+    memtable,
+};
+use crate::{
+    limits::PENDING_LOG_BYTES,
+    table::{ExpiringRecords, KeyRef},
+};
 use bytes::Bytes;
 use clockwise_core::{
     base::ids::Lsn,
@@ -23,10 +30,9 @@ impl Storage for Engine {
             Ok((Some(record), lsn, probe)) => Lookup::Hit(Found { record, lsn, probe }),
             Ok((None, _, probe)) => Lookup::Miss(probe),
             Err((unread, probe)) => {
-                let id = JobId(self.next_job);
-                self.next_job += 1;
+                let id = self.jobs.next_id();
                 self.stats.cold_reads += 1;
-                self.read_on_disk(id, place, key, unread, probe);
+                self.jobs.push_read(self.read_job(id, place, key, unread, probe));
                 Lookup::Job(id)
             }
         }
@@ -71,7 +77,13 @@ impl Storage for Engine {
         from: Option<ExpiryCursor>,
         limit: PageLimit,
     ) -> JobId {
-        self.start_expiry_page(slot, second, from, limit)
+        let at = self.place(slot);
+        self.stats.scans += 1;
+        if from.is_none() {
+            self.memtables.freeze_if_large(&mut self.cells[at], Some(slot));
+        }
+        let page = ExpiringRecords::new(slot, second, self.settings.options.record_expiry, limit);
+        self.jobs.start(|id| Work::ExpiryPage(Box::new(ExpiryPageJob::new(id, page, from, &self.cells[at]))))
     }
 
     fn range_sums(&self, slot: Slot) -> Option<&RangeSums> {
@@ -83,14 +95,14 @@ impl Storage for Engine {
     }
 
     fn page_is_costly(&self, slot: Slot) -> bool {
-        self.slot_is_large(self.place(slot), slot)
+        self.cells[self.place(slot)].has_many_active(slot)
     }
 
     fn apply(&mut self, slot: Slot, mutations: &[Mutation<'_>]) -> Lsn {
         let place = self.place(slot);
         if mutations.iter().any(|mutation| matches!(mutation, Mutation::DropSlot)) {
-            self.freeze_if_slot_is_large(place, slot);
-            self.retain_nothing(place);
+            self.memtables.freeze_if_large(&mut self.cells[place], Some(slot));
+            self.memtables.retain_nothing(&mut self.cells[place]);
         }
         self.searches.last.forget();
         let lsn = Lsn(self.next_lsn);
@@ -127,11 +139,8 @@ impl Storage for Engine {
                 self.fresh_drops = Some((self.fresh_drops.map_or(lsn, |(first, _)| first), lsn));
             }
         }
-        self.active_bytes = self.active_bytes + cell.active.bytes() - before;
-        if self.active_bytes >= self.settings.flush_bytes {
-            self.freeze_largest();
-        }
-        self.fit_retained();
+        self.memtables.changed(cell, before);
+        self.memtables.fit(&mut self.cells);
         lsn
     }
 
@@ -153,7 +162,7 @@ impl Storage for Engine {
         // The log must drop the records too.
         self.batch.forgets = true;
         self.filters.start(slot, filter, begun, &mut self.cells[at]);
-        self.freeze(at);
+        self.memtables.freeze(&mut self.cells[at]);
     }
 
     fn is_filtering(&self, slot: Slot) -> bool {
@@ -197,7 +206,7 @@ impl Storage for Engine {
     }
 
     fn admits_for(&self, usage: SpaceUse) -> Result<(), Refusal> {
-        let memory = self.active_bytes + self.frozen_bytes;
+        let memory = self.memtables.needed_bytes();
         let refusal = if self.failed {
             Refusal::Failed
         } else if !self.space.admits(usage) {
