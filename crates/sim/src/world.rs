@@ -358,7 +358,7 @@ impl World {
             // Without power the server cannot close its connections.
             let deaf = if how == Stop::Power { POWER_LOSS_NOTICE_US } else { 10_000 };
             let late = flush_us + self.link_rng.u64(100..deaf);
-            self.lose_link(server, peer, late);
+            self.links().lose_link(server, peer, late);
         }
         self.network.forget(server);
         if self.servers[server].member_state == MemberState::Joins {

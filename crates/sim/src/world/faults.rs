@@ -6,11 +6,14 @@ use crate::{
     network::Cut,
     profile::{
         Profile,
-        faults::{ALL, FaultKind, LASTS_US, LONG_US},
+        faults::{ALL, FaultKind, LASTS_US},
     },
-    random::{chance, span, weighted},
+    random::{chance, weighted},
     server::{MemberState, ProcessState, ShardInput, Stop, storage::Disk},
-    world::World,
+    world::{
+        World,
+        links::{SHORTEST_US, fault_duration},
+    },
 };
 use clockwise_core::{base::ids::NodeId, records::slot::Slot};
 use fastrand::Rng;
@@ -45,8 +48,6 @@ const BACK_US: u64 = 250_000;
 const RELAPSE_US: u64 = 20_000;
 /// How many times such a power cut is repeated.
 const RELAPSES: u8 = 3;
-/// Longest time that a frame of a server that lags usually travels.
-const LAG_US: u64 = 500_000;
 /// An answer that takes this long is just in time for its slot check.
 const LATE_ANSWER_US: u64 = 45_000;
 /// How far beyond the usual bound a clock may jump.
@@ -106,7 +107,7 @@ impl World {
         let (lasts, others) = (self.lasts_from(50_000), (0..self.servers.len()).filter(|it| *it != holder));
         if kind == 1 {
             let slowness = LATE_ANSWER_US / self.plan.style.delay_high_us;
-            return self.slow_for_a_while(&Vec::from_iter(others.map(|it| (it, holder))), slowness);
+            return self.links().slow_for_a_while(&Vec::from_iter(others.map(|it| (it, holder))), slowness);
         }
         for other in others.clone() {
             for (from, to) in [(holder, other), (other, holder)] {
@@ -142,18 +143,18 @@ impl World {
             FaultKind::PowerAll => (0..servers).for_each(|server| self.halt(server, Stop::Power)),
             FaultKind::Pause => self.pause(one),
             FaultKind::Reset => self.break_link(one, other),
-            FaultKind::OneWay => self.cut_for_a_while(&[(one, other)]),
-            FaultKind::Pair => self.cut_for_a_while(&[(one, other), (other, one)]),
-            FaultKind::Split => self.split(),
-            FaultKind::Bridge => self.bridge(one),
+            FaultKind::OneWay => self.links().cut_for_a_while(&[(one, other)]),
+            FaultKind::Pair => self.links().cut_for_a_while(&[(one, other), (other, one)]),
+            FaultKind::Split => self.links().split(),
+            FaultKind::Bridge => self.links().bridge(one),
             FaultKind::Slow => {
                 let slowness = self.fault_rng.u64(5..=100);
-                self.slow_for_a_while(&[(one, other)], slowness);
+                self.links().slow_for_a_while(&[(one, other)], slowness);
             }
-            FaultKind::Lag => self.lag(one),
+            FaultKind::Lag => self.links().lag(one),
             FaultKind::SlowDisk => {
                 self.servers[one].disk_slowness = self.fault_rng.u64(5..=60);
-                let lasts = self.lasts();
+                let lasts = self.lasts_from(SHORTEST_US);
                 self.queue.after(lasts, Event::FaultEnds(FaultEnd::Disk { server: one }));
             }
             FaultKind::Jump => self.jump(one),
@@ -166,7 +167,7 @@ impl World {
             FaultKind::Owners => self.halt_owners(),
             FaultKind::Full => {
                 self.servers[one].disk.files.fill(true);
-                let lasts = LASTS_US + self.lasts();
+                let lasts = LASTS_US + self.lasts_from(SHORTEST_US);
                 self.queue.after(lasts, Event::FaultEnds(FaultEnd::Room { server: one }));
             }
             FaultKind::Rot => self.rot(),
@@ -181,7 +182,7 @@ impl World {
             FaultKind::CutOwners => {
                 let owners = self.owners_of_a_key();
                 let side: Vec<bool> = (0..servers).map(|server| owners.contains(&server)).collect();
-                self.separate(&side);
+                self.links().separate(&side);
             }
         }
     }
@@ -292,13 +293,8 @@ impl World {
         owners.iter().map(|owner| owner.0 as usize - 1).collect()
     }
 
-    fn lasts(&mut self) -> u64 {
-        self.lasts_from(1_000)
-    }
-
     fn lasts_from(&mut self, least_us: u64) -> u64 {
-        let long = self.plan.long_per_mille > 0 && chance(&mut self.fault_rng, self.plan.long_per_mille);
-        span(&mut self.fault_rng, least_us, if long { LONG_US } else { self.plan.lasts_us })
+        fault_duration(&self.plan, &mut self.fault_rng, least_us)
     }
 
     /// Ends a server's process, and lets another start after a while.
@@ -329,7 +325,7 @@ impl World {
         if self.plan.freezes_clocks {
             self.servers[server].clock.freeze(self.queue.now_us());
         }
-        let lasts = self.lasts();
+        let lasts = self.lasts_from(SHORTEST_US);
         let process_number = self.servers[server].process_number;
         self.queue.after(lasts, Event::FaultEnds(FaultEnd::Resume { server, process_number }));
     }
@@ -345,64 +341,6 @@ impl World {
     fn jump_all(&mut self) {
         let offset_us = self.fault_rng.i64(-(BEYOND_US as i64)..=BEYOND_US as i64);
         self.servers.iter_mut().for_each(|server| server.clock.jump(offset_us, self.queue.now_us()));
-    }
-
-    fn split(&mut self) {
-        let servers = self.servers.len();
-        let dcs = self.plan.dcs;
-        let side = |server| if dcs > 1 { server % dcs == 0 } else { self.fault_rng.bool() };
-        let sides: Vec<bool> = (0..servers).map(side).collect();
-        self.separate(&sides);
-    }
-
-    fn bridge(&mut self, middle: usize) {
-        let mut others: Vec<usize> = (0..self.servers.len()).filter(|server| *server != middle).collect();
-        self.fault_rng.shuffle(&mut others);
-        let (left, right) = others.split_at(others.len() / 2);
-        let pairs = left.iter().flat_map(|a| right.iter().flat_map(|b| [(*a, *b), (*b, *a)]));
-        self.cut_for_a_while(&pairs.collect::<Vec<_>>());
-    }
-
-    fn lag(&mut self, server: usize) {
-        let outwards = self.fault_rng.bool();
-        let peers = (0..self.servers.len()).filter(|peer| *peer != server);
-        let directions: Vec<_> =
-            peers.map(|peer| if outwards { (server, peer) } else { (peer, server) }).collect();
-        let slowness = self.fault_rng.u64(LAG_US / 10..=LAG_US) / self.plan.style.delay_high_us;
-        self.slow_for_a_while(&directions, slowness);
-    }
-
-    fn slow_for_a_while(&mut self, directions: &[(usize, usize)], slowness: u64) {
-        let lasts = self.lasts();
-        for &(from, to) in directions {
-            self.network.slow(from, to, slowness);
-            self.queue.after(lasts, Event::FaultEnds(FaultEnd::Speed { from, to }));
-        }
-    }
-
-    fn separate(&mut self, sides: &[bool]) {
-        let servers = self.servers.len();
-        let cuts: Vec<(usize, usize)> = (0..servers)
-            .flat_map(|a| (0..servers).map(move |b| (a, b)))
-            .filter(|(a, b)| sides[*a] != sides[*b])
-            .collect();
-        self.cut_for_a_while(&cuts);
-    }
-
-    fn cut_for_a_while(&mut self, directions: &[(usize, usize)]) {
-        let lasts = self.lasts();
-        // The two kinds of cuts show in different ways. A cut that also closes connections is noticed immediately.
-        let cut = if self.fault_rng.bool() { Cut::Stall } else { Cut::Swallow };
-        let closes = chance(&mut self.fault_rng, 400);
-        for &(from, to) in directions {
-            let number = self.network.cut(from, to, cut);
-            self.queue.after(lasts, Event::FaultEnds(FaultEnd::Link { from, to, cut: number }));
-            // A session that has lost frames must not go on: no TCP connection loses bytes.
-            if closes || cut == Cut::Swallow {
-                let late = if closes { 0 } else { lasts };
-                self.break_link_after(from, to, late);
-            }
-        }
     }
 
     /// Lets a fault end.

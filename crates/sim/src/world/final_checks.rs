@@ -5,7 +5,7 @@ use crate::{
     clock::WALL_BASE_MS,
     history::{End, Final, Operation, OwnerCopy, What},
     profile::faults::FaultKind,
-    server::ProcessState,
+    server::{ProcessState, SimServer},
     world::World,
 };
 use clockwise_core::{
@@ -39,6 +39,27 @@ const SETTLED_MS: u64 = 8_000;
 const TRIES: usize = 3;
 /// The pause before the next try, in microseconds: a server refuses repairs while it writes a full memtable to a table.
 const AGAIN_US: u64 = 100_000;
+
+/// The work that all running servers have left after faults.
+#[derive(Default, PartialEq)]
+struct Leftovers {
+    hints: u64,
+    proposals: u64,
+    /// Slots of which an owner's copy is not complete.
+    slots: u64,
+}
+
+impl Leftovers {
+    fn of(servers: &[SimServer]) -> Leftovers {
+        let mut left = Leftovers::default();
+        for stats in servers.iter().flat_map(|server| server.stats()) {
+            left.hints += stats.hints.held;
+            left.proposals += stats.proposals as u64;
+            left.slots += stats.rebuild.slots_rebuilding + stats.rebuild.slots_salvaging;
+        }
+        left
+    }
+}
 
 impl World {
     /// Ends all faults: links work, servers run, clocks are right.
@@ -177,20 +198,19 @@ impl World {
     /// Waits until every hint is delivered, every damaged slot is rebuilt, and every accepted proposal is decided.
     pub fn drain_hints(&mut self) {
         let until_us = self.queue.now_us() + DRAIN_US;
-        let left = |world: &World| {
-            let held = world.hints_held() + world.slots_to_rebuild() + world.open_proposals();
-            held > 0 && world.broken.is_none()
-        };
+        let left =
+            |world: &World| Leftovers::of(&world.servers) != Leftovers::default() && world.broken.is_none();
         while left(self) && self.queue.now_us() < until_us {
             self.run_for(DRAIN_STEP_US);
         }
-        if self.hints_held() > 0 && self.broken.is_none() {
-            self.broken = Some(format!("{} hints are left long after healing", self.hints_held()));
+        let Leftovers { hints, proposals, slots } = Leftovers::of(&self.servers);
+        if hints > 0 && self.broken.is_none() {
+            self.broken = Some(format!("{hints} hints are left long after healing"));
         }
-        if self.open_proposals() > 0 && self.broken.is_none() {
-            self.broken = Some(format!("{} proposals are open long after healing", self.open_proposals()));
+        if proposals > 0 && self.broken.is_none() {
+            self.broken = Some(format!("{proposals} proposals are open long after healing"));
         }
-        if self.slots_to_rebuild() > 0 && self.broken.is_none() {
+        if slots > 0 && self.broken.is_none() {
             let stats = self.servers.iter().flat_map(|server| server.stats().map(|stats| stats.rebuild));
             let left: Vec<_> =
                 stats.filter(|rebuild| rebuild.slots_rebuilding + rebuild.slots_salvaging > 0).collect();
@@ -212,18 +232,7 @@ impl World {
 
     /// Counts the slots of which an owner's copy is not complete.
     pub fn slots_to_rebuild(&self) -> u64 {
-        let stats = self.servers.iter().flat_map(|server| server.stats());
-        stats.map(|stats| stats.rebuild.slots_rebuilding + stats.rebuild.slots_salvaging).sum()
-    }
-
-    fn open_proposals(&self) -> u64 {
-        let stats = self.servers.iter().flat_map(|server| server.stats());
-        stats.map(|stats| stats.proposals as u64).sum()
-    }
-
-    fn hints_held(&self) -> u64 {
-        let stats = self.servers.iter().flat_map(|server| server.stats());
-        stats.map(|stats| stats.hints.held).sum()
+        Leftovers::of(&self.servers).slots
     }
 
     /// Waits until every server has compared all its slots with all other owners since the healing and found no

@@ -117,13 +117,7 @@ impl World {
             Some(_) if ends => LayoutChange::GiveUp { on },
             Some(_) => return,
             None => {
-                let (wanted, dead) = match self.plan.spares {
-                    0 if self.plan.profile.moves_namespaces() => {
-                        (self.target_pins(newest.layout()), Vec::new())
-                    }
-                    0 => (self.target_layout(newest.layout()), Vec::new()),
-                    _ => self.target_members(&newest),
-                };
+                let (wanted, dead) = self.choose_target(&newest);
                 LayoutChange::Begin { on, wanted, dead }
             }
         };

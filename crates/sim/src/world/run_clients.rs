@@ -1,9 +1,9 @@
 //! Runs the clients: chooses what they do next, handles the answers and writes the history.
 
 use crate::{
-    client::{ClientAnswer, Context, Own},
+    client::{Client, ClientAnswer, Context, Own},
     event::Event,
-    history::{Class, End, Key, Operation, What, Writing, value_of},
+    history::{Class, End, History, Key, Operation, What, Writing, value_of},
     profile::{Profile, RunPlan},
     random::{chance, weighted},
     workload::{Intent, any_level, intent, level, overlapping, own_key, shared_keys},
@@ -37,6 +37,112 @@ fn add_key(keys: &mut Vec<Key>, mut key: Key, plan: &RunPlan) {
     keys.push(key);
 }
 
+impl Client {
+    fn shared_call(&mut self, history: &History, plan: &RunPlan, now_us: u64) -> NextCall {
+        let turn = now_us.checked_div(plan.turn_us);
+        let keys: Vec<usize> = (0..history.keys.len())
+            .filter(|key| history.keys[*key].phase == history.phase)
+            .filter(|key| !matches!(history.keys[*key].class, Class::Chain | Class::Loner))
+            .filter(|key| turn.is_none_or(|turn| (*key as u64 + turn).is_multiple_of(3)))
+            .filter(|key| history.keys[*key].dc.is_none_or(|dc| dc == self.dc.0))
+            .collect();
+        let key = keys[self.rng.usize(0..keys.len())];
+        let info = &history.keys[key];
+        let mut intent = intent(info, &mut self.rng);
+        let blind_per_mille = plan.blind_per_mille;
+        if intent == Intent::Newest && blind_per_mille > 0 && chance(&mut self.rng, blind_per_mille) {
+            intent = Intent::Blind;
+        }
+        let write = intent != Intent::Read;
+        let mut level = level(info, write, plan.replicas, plan.majorities, &mut self.rng);
+        if !write
+            && matches!(plan.profile, Profile::Layout | Profile::Members)
+            && level.need == Need::Count(1)
+        {
+            // A server that has not heard of a layout change answers alone from a copy that it no longer owns.
+            level.need = Need::Quorum;
+        }
+        let plain = matches!(intent, Intent::Set | Intent::SetExpiring | Intent::Delete);
+        let context = match intent {
+            Intent::Newest | Intent::CausalDelete => self.newest(key),
+            Intent::Stale => self.any(key),
+            _ => None,
+        };
+        let delete = matches!(intent, Intent::Delete | Intent::CausalDelete);
+        // A causal delete without a context would delete nothing, so it becomes a read.
+        let nothing = matches!(intent, Intent::Read | Intent::Append)
+            || (intent == Intent::CausalDelete && context.is_none());
+        let (sealed, direct) = match context {
+            Some(Context { sealed, direct }) => (Some(sealed), direct),
+            None => (None, Vec::new()),
+        };
+        let expires = intent == Intent::SetExpiring;
+        let writing =
+            (!nothing).then_some(Writing { plain, delete, expires, ttl_ms: None, direct, rank: None });
+        NextCall { key, level, writing, append: intent == Intent::Append, context: sealed }
+    }
+
+    fn own_call(&mut self, client: usize, history: &mut History, plan: &RunPlan, servers: usize) -> NextCall {
+        let stand_ins = servers > usize::from(plan.replicas);
+        let new_key_per_mille = if plan.hash_tags > 0 { 250 } else { 20 };
+        if self.own.is_none() || chance(&mut self.rng, new_key_per_mille) {
+            let class = if self.rng.bool() { Class::Chain } else { Class::Loner };
+            let (read_level, write_level) =
+                overlapping(plan.replicas, plan.majorities, stand_ins, &mut self.rng);
+            let key = history.keys.len();
+            add_key(&mut history.keys, own_key(history.phase, client, class, &mut self.rng), plan);
+            self.own = Some(Own { key, class, context: None, has_read: false, read_level, write_level });
+        }
+        let own = self.own.as_ref().expect("was put there above");
+        let any = any_level(Class::Chain, plan.replicas, plan.majorities, &mut self.rng);
+        let reads = match own.class {
+            Class::Chain => chance(&mut self.rng, 250),
+            _ => !own.has_read,
+        };
+        let level = match (own.class, reads) {
+            (Class::Chain, _) => any,
+            (_, true) => own.read_level,
+            (_, false) => own.write_level,
+        };
+        if reads {
+            return NextCall { key: own.key, level, writing: None, append: false, context: None };
+        }
+        let context = own.context.clone();
+        let direct = context.as_ref().map(|context| context.direct.clone()).unwrap_or_default();
+        let writing =
+            Writing { plain: false, delete: false, expires: false, ttl_ms: None, direct, rank: None };
+        let sealed = context.map(|context| context.sealed);
+        NextCall { key: own.key, level, writing: Some(writing), append: false, context: sealed }
+    }
+
+    /// Keeps what a client needs of an answer for its next operations.
+    fn learn(&mut self, history: &History, number: u64, context: Option<Context>) {
+        let operation = &history.operations[number as usize];
+        let key = operation.key;
+        let Some(own) = self.own.as_mut().filter(|own| own.key == key) else {
+            if let Some(context) = context.filter(|_| history.keys[key].phase == history.phase) {
+                self.keep(key, context);
+            }
+            return;
+        };
+        match (&operation.end, own.class) {
+            (End::Written(_), class) => {
+                own.has_read = class == Class::Loner && chance(&mut self.rng, 500);
+                own.context = context;
+                if own.context.is_none() {
+                    self.own = None;
+                }
+            }
+            (End::Read(_), Class::Loner) => {
+                own.has_read = true;
+                own.context = context;
+            }
+            (End::Unknown, _) => self.own = None,
+            _ => {}
+        }
+    }
+}
+
 impl World {
     /// Begins a new phase: from now on, clients use new keys.
     pub fn begin_phase(&mut self) {
@@ -60,101 +166,12 @@ impl World {
             return;
         }
         let total: u32 = self.plan.shares.shared.iter().sum();
-        let own = weighted(&mut self.clients[client].rng, &[total, self.plan.shares.own]) == 1;
-        let call = if own { self.own_call(client) } else { self.shared_call(client) };
+        let who = &mut self.clients[client];
+        let call = match weighted(&mut who.rng, &[total, self.plan.shares.own]) {
+            1 => who.own_call(client, &mut self.history, &self.plan, self.servers.len()),
+            _ => who.shared_call(&self.history, &self.plan, self.queue.now_us()),
+        };
         self.call(client, call);
-    }
-
-    fn shared_call(&mut self, client: usize) -> NextCall {
-        let phase = self.history.phase;
-        let keys: Vec<usize> = (0..self.history.keys.len())
-            .filter(|key| self.history.keys[*key].phase == phase && !self.is_own(*key))
-            .filter(|key| self.has_turn(*key))
-            .filter(|key| self.history.keys[*key].dc.is_none_or(|dc| dc == self.clients[client].dc.0))
-            .collect();
-        let who = &mut self.clients[client];
-        let key = keys[who.rng.usize(0..keys.len())];
-        let info = &self.history.keys[key];
-        let mut intent = intent(info, &mut who.rng);
-        let blind_per_mille = self.plan.blind_per_mille;
-        if intent == Intent::Newest && blind_per_mille > 0 && chance(&mut who.rng, blind_per_mille) {
-            intent = Intent::Blind;
-        }
-        let write = intent != Intent::Read;
-        let mut level = level(info, write, self.plan.replicas, self.plan.majorities, &mut who.rng);
-        if !write
-            && matches!(self.plan.profile, Profile::Layout | Profile::Members)
-            && level.need == Need::Count(1)
-        {
-            // A server that has not heard of a layout change answers alone from a copy that it no longer owns.
-            level.need = Need::Quorum;
-        }
-        let plain = matches!(intent, Intent::Set | Intent::SetExpiring | Intent::Delete);
-        let context = match intent {
-            Intent::Newest | Intent::CausalDelete => who.newest(key),
-            Intent::Stale => who.any(key),
-            _ => None,
-        };
-        let delete = matches!(intent, Intent::Delete | Intent::CausalDelete);
-        // A causal delete without a context would delete nothing, so it becomes a read.
-        let nothing = matches!(intent, Intent::Read | Intent::Append)
-            || (intent == Intent::CausalDelete && context.is_none());
-        let (sealed, direct) = match context {
-            Some(Context { sealed, direct }) => (Some(sealed), direct),
-            None => (None, Vec::new()),
-        };
-        let expires = intent == Intent::SetExpiring;
-        let writing =
-            (!nothing).then_some(Writing { plain, delete, expires, ttl_ms: None, direct, rank: None });
-        NextCall { key, level, writing, append: intent == Intent::Append, context: sealed }
-    }
-
-    /// Whether it is this shared key's turn to be used.
-    fn has_turn(&self, key: usize) -> bool {
-        let turn = self.queue.now_us().checked_div(self.plan.turn_us);
-        turn.is_none_or(|turn| (key as u64 + turn).is_multiple_of(3))
-    }
-
-    fn is_own(&self, key: usize) -> bool {
-        matches!(self.history.keys[key].class, Class::Chain | Class::Loner)
-    }
-
-    fn own_call(&mut self, client: usize) -> NextCall {
-        let stand_ins = self.servers.len() > usize::from(self.plan.replicas);
-        let who = &mut self.clients[client];
-        let new_key_per_mille = if self.plan.hash_tags > 0 { 250 } else { 20 };
-        if who.own.is_none() || chance(&mut who.rng, new_key_per_mille) {
-            let class = if who.rng.bool() { Class::Chain } else { Class::Loner };
-            let (read_level, write_level) =
-                overlapping(self.plan.replicas, self.plan.majorities, stand_ins, &mut who.rng);
-            let key = self.history.keys.len();
-            add_key(
-                &mut self.history.keys,
-                own_key(self.history.phase, client, class, &mut who.rng),
-                &self.plan,
-            );
-            who.own = Some(Own { key, class, context: None, has_read: false, read_level, write_level });
-        }
-        let own = who.own.as_ref().expect("was put there above");
-        let any = any_level(Class::Chain, self.plan.replicas, self.plan.majorities, &mut who.rng);
-        let reads = match own.class {
-            Class::Chain => chance(&mut who.rng, 250),
-            _ => !own.has_read,
-        };
-        let level = match (own.class, reads) {
-            (Class::Chain, _) => any,
-            (_, true) => own.read_level,
-            (_, false) => own.write_level,
-        };
-        if reads {
-            return NextCall { key: own.key, level, writing: None, append: false, context: None };
-        }
-        let context = own.context.clone();
-        let direct = context.as_ref().map(|context| context.direct.clone()).unwrap_or_default();
-        let writing =
-            Writing { plain: false, delete: false, expires: false, ttl_ms: None, direct, rank: None };
-        let sealed = context.map(|context| context.sealed);
-        NextCall { key: own.key, level, writing: Some(writing), append: false, context: sealed }
     }
 
     fn call(&mut self, client: usize, mut call: NextCall) {
@@ -282,41 +299,9 @@ impl World {
         self.stats.operations += u64::from(!matches!(operation.end, End::Refused));
         let end = format_args!("{:?}", operation.end).to_string();
         self.trace.bytes(end.as_bytes());
-        self.learn(client, number, context);
-        let think = self.clients[client].rng.u64(0..self.plan.think_us);
+        who.learn(&self.history, number, context);
+        let think = who.rng.u64(0..self.plan.think_us);
         self.queue.after(think, Event::Wake { client });
-        self.begin_healing_when_due();
-    }
-
-    /// Keeps what a client needs of an answer for its next operations.
-    fn learn(&mut self, client: usize, number: u64, context: Option<Context>) {
-        let operation = &self.history.operations[number as usize];
-        let who = &mut self.clients[client];
-        let key = operation.key;
-        let Some(own) = who.own.as_mut().filter(|own| own.key == key) else {
-            if let Some(context) = context.filter(|_| self.history.keys[key].phase == self.history.phase) {
-                who.keep(key, context);
-            }
-            return;
-        };
-        match (&operation.end, own.class) {
-            (End::Written(_), class) => {
-                own.has_read = class == Class::Loner && chance(&mut who.rng, 500);
-                own.context = context;
-                if own.context.is_none() {
-                    who.own = None;
-                }
-            }
-            (End::Read(_), Class::Loner) => {
-                own.has_read = true;
-                own.context = context;
-            }
-            (End::Unknown, _) => who.own = None,
-            _ => {}
-        }
-    }
-
-    fn begin_healing_when_due(&mut self) {
         // In long runs most keys are never used again after a phase. Then nothing excuses the loss of their last
         // writes.
         if self.stats.operations >= (u64::from(self.history.phase) + 1) * PHASE_OPERATIONS {

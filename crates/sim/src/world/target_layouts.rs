@@ -1,7 +1,8 @@
 //! Chooses the target layouts that operators ask for.
 
 use crate::{
-    server::{MemberState, ProcessState},
+    profile::RunPlan,
+    server::{MemberState, ProcessState, SimServer},
     world::{World, layout_log::WEIGHT},
 };
 use clockwise_core::{
@@ -18,20 +19,42 @@ const CANDIDATES: usize = 6;
 /// Most members when servers join and leave.
 const MEMBERS: usize = 7;
 
+/// Chooses the target of one layout change.
+struct Operator<'a> {
+    rng: &'a mut Rng,
+    /// The slots of the keys that clients use now.
+    slots: Vec<Slot>,
+    servers: &'a [SimServer],
+    plan: &'a RunPlan,
+}
+
 impl World {
+    /// The layout that an operator wants after this record, and who leaves it as dead.
+    pub fn choose_target(&mut self, record: &LayoutRecord) -> (LayoutSpec, Vec<MemberNumber>) {
+        let slots = self.slots_in_use();
+        let mut operator =
+            Operator { rng: &mut self.fault_rng, slots, servers: &self.servers, plan: &self.plan };
+        match self.plan.spares {
+            0 if self.plan.profile.moves_namespaces() => (operator.target_pins(record.layout()), Vec::new()),
+            0 => (operator.target_layout(record.layout()), Vec::new()),
+            _ => operator.target_members(record),
+        }
+    }
+}
+
+impl Operator<'_> {
     /// A layout that changes one member, or the numbers of owners by data centre. Of a few random
     /// candidates, the one that moves the most keys in use wins. N stays the same.
-    pub fn target_layout(&mut self, present: &Layout) -> LayoutSpec {
-        let slots: BTreeSet<Slot> = self.slots_in_use().into_iter().collect();
-        let slots = Vec::from_iter(slots);
+    fn target_layout(&mut self, present: &Layout) -> LayoutSpec {
+        let slots = Vec::from_iter(BTreeSet::from_iter(self.slots.iter().copied()));
         let mut best = (0, present.spec().clone());
         for _ in 0..CANDIDATES {
             let mut target = present.spec().clone();
-            let member = self.fault_rng.usize(0..target.members.len());
-            match self.fault_rng.u8(0..16) {
-                0 => target.members[member].token_seed = self.fault_rng.u64(..),
-                1 | 2 if !present.has_one_dc() => target.replicas_by_dc = by_dc(&target, &mut self.fault_rng),
-                _ => target.members[member].weight = self.fault_rng.u16(WEIGHT - 2..=WEIGHT + 2),
+            let member = self.rng.usize(0..target.members.len());
+            match self.rng.u8(0..16) {
+                0 => target.members[member].token_seed = self.rng.u64(..),
+                1 | 2 if !present.has_one_dc() => target.replicas_by_dc = by_dc(&target, self.rng),
+                _ => target.members[member].weight = self.rng.u16(WEIGHT - 2..=WEIGHT + 2),
             }
             // Half of the operators who would move nearly everything convert the cluster instead.
             let seed = target.members[member].token_seed;
@@ -53,12 +76,12 @@ impl World {
     }
 
     /// A layout that pins the slots in use to random owners. Half of the slots keep none of their owners.
-    pub fn target_pins(&mut self, present: &Layout) -> LayoutSpec {
+    fn target_pins(&mut self, present: &Layout) -> LayoutSpec {
         let mut pins = BTreeMap::new();
-        for slot in self.slots_in_use() {
+        for &slot in &self.slots {
             let mut members = Vec::from_iter(present.spec().members.iter().map(|it| it.number));
-            self.fault_rng.shuffle(&mut members);
-            if self.fault_rng.bool() {
+            self.rng.shuffle(&mut members);
+            if self.rng.bool() {
                 members.sort_by_key(|it| present.owners(slot).contains(it));
             }
             pins.insert(slot, SlotPin { owners: OwnerRule::of(present).choose(&members), is_manual: true });
@@ -68,15 +91,15 @@ impl World {
 
     /// A layout in which a server joins, leaves or is replaced, or a member has another weight. Also returns who leaves as
     /// dead: a server that is down and holds no hints, because its hints would be lost with it.
-    pub fn target_members(&mut self, record: &LayoutRecord) -> (LayoutSpec, Vec<MemberNumber>) {
+    fn target_members(&mut self, record: &LayoutRecord) -> (LayoutSpec, Vec<MemberNumber>) {
         let mut target = record.layout().spec().clone();
         // Numbers of members are never used again.
         let next = record.highest_number().0 as usize;
         let waits = self.servers.get(next).is_some_and(|server| server.member_state == MemberState::Waits);
         let members = target.members.len();
         let least = usize::from(self.plan.replicas).max(3);
-        let leaver = self.fault_rng.usize(0..members);
-        let (joins, leaves) = match self.fault_rng.u8(0..8) {
+        let leaver = self.rng.usize(0..members);
+        let (joins, leaves) = match self.rng.u8(0..8) {
             0..=2 if waits && members < MEMBERS => (true, false),
             3..=5 if members > least => (false, true),
             6 if waits => (true, true),
@@ -84,7 +107,7 @@ impl World {
         };
         if joins {
             let (number, replaced) = (next as u32 + 1, &target.members[leaver]);
-            let token_seed = if leaves { replaced.token_seed } else { self.fault_rng.u64(..) };
+            let token_seed = if leaves { replaced.token_seed } else { self.rng.u64(..) };
             let member = Member {
                 number: MemberNumber(number),
                 node: self.servers[next].node,
