@@ -136,7 +136,11 @@ pub(crate) fn start_shard(
         runtime.block_on(run(shard, listeners));
         // The tasks hold the clients and the links, so this closes all connections.
         drop(runtime);
-        driver.borrow_mut().disk().flush_memtables_at_stop();
+        let driver = &mut *driver.borrow_mut();
+        if let Some(core) = &mut driver.core {
+            core.end_stop(&mut driver.store);
+        }
+        driver.disk().flush_memtables_at_stop();
     })
 }
 
