@@ -174,26 +174,24 @@ bugs! {
     AllCountAsLocal,
     /// R30: an owner accepts proposals below the number that it has promised.
     PromiseNotKept,
-    /// R30: an owner's promise does not report the proposal that the owner has accepted.
-    AcceptedNotTold,
     /// R31: a checked write takes effect whatever its token covers.
     TokenNotCompared,
     /// R31: a read-modify-write that changes nothing still replaces the siblings by one of them.
     SiblingsDecidedAway,
     /// R68: a write that repeats a value names no origin.
     OriginNotNamed,
-    /// R34: a proposer that adopts another proposer's proposal drops the retry tokens in it.
-    RetriesNotAdopted,
     /// R34: when a key has too many retry tokens, the oldest is dropped without a trace.
     RetryFloorStays,
-    /// R34: the results in a proposal stay valid although the proposal has missed a plain write.
-    AnswersStay,
     /// R36: an owner answers reads although it has accepted a proposal that may be decided.
     DecisionsNotAwaited,
-    /// R35: the proposer of a hot key reuses the number of its previous proposal.
-    NumberUsedTwice,
     /// R37: a read-modify-write that changes nothing is answered from promises that were given before it arrived.
     LateChangesAnswered,
+    /// R37: a promise counts although the owner has another last decision than the proposer.
+    OtherDecisionTolerated,
+    /// R122: an owner that holds a later batch of one key does not send its record with its promise.
+    BaseNotReported,
+    /// An owner proposes a stored proposal of an earlier release again, although another owner has reported a higher one.
+    LowerProposalAdopted,
     /// R41: each write of a key is forwarded independently, so it can overtake the previous one.
     ForwardsOvertake,
     /// R41: a forwarded write is applied although its sender has stopped waiting.
@@ -204,13 +202,6 @@ bugs! {
     DeleteAnywhere,
     /// R38: the proposer deletes with a plain write whatever its record holds.
     DecidedValueDeletedPlainly,
-    /// R30: a full table of promises also evicts the promises for proposals under way, whose proposers then give up.
-    AllPromisesForgotten,
-    /// R39: an owner that refuses a proposal or never receives it counts as possibly having accepted it, and the proposer gives
-    /// up.
-    RefusalLeavesDoubt,
-    /// R39: a proposer applies requests again although another proposer has adopted its proposal.
-    AdoptionNotNoticed,
     /// A request is rejected if the first owner that gets it has no quorum. See `docs/internals/paxos.md`.
     OnlyFirstOwnerAsked,
     /// A read or a list counts stand-ins although the client's server reaches enough owners. See `docs/internals/quorums.md`.
@@ -227,12 +218,6 @@ bugs! {
     AttachedWithoutPromise,
     /// R43: an owner accepts an attached proposal although its record differs from the proposer's.
     AttachedDigestIgnored,
-    /// R43: an owner accepts an attached proposal although it holds another proposal for the key.
-    AttachedOverProposal,
-    /// R43: a proposer accepts its attached proposal before any other owner has.
-    ProposerVotesFirst,
-    /// R43: a proposer prepares again without remembering that an owner may hold its attached proposal.
-    AttachedForgotten,
     /// R46: the proposer does not wake the servers whose clients wait for a key.
     WakeNotSent,
     /// On the fast path, a replica stores the coordinator's record although its own record differs from the overwritten one.
@@ -244,12 +229,8 @@ bugs! {
     /// A direct read returns the record of one owner without comparing the head from the other. See
     /// `docs/internals/fast-path.md`.
     HeadsNotCompared,
-    /// R44: an owner commits the proposal that it holds, although the proposer has named another one.
-    AnyProposalCommitted,
     /// R44: an owner stores a decided write in place of a record that has changed since its vote.
     CommitOverChangedRecord,
-    /// R44: an owner that lacks a decided proposal does not ask for the write.
-    MissingProposalIgnored,
     /// R36: a list of keys leaves out keys that have only a proposal.
     ProposalsNotListed,
     /// R44: an owner sends a slot for a rebuild although a proposal there is open.
@@ -260,8 +241,6 @@ bugs! {
     BaseNotAgreed,
     /// R50: a batch is proposed although an owner holds another proposal for one of its keys.
     OpenProposalIgnored,
-    /// R50: a proposer of one key adopts that key's write from a batch.
-    PartAdopted,
     /// R51: a batch does not seal the plain writes that it has read.
     NoSeal,
     /// R52: a proposal with a higher number replaces a held batch.
@@ -406,7 +385,7 @@ impl Bug {
     }
 
     /// Bugs in versions, quorums, hints, repair and the fast path. Most are caught by random runs, the rest by scripted tests.
-    pub const ALL: [Bug; 35] = [
+    pub const ALL: [Bug; 32] = [
         Bug::AckBeforeSync,
         Bug::AckAtWMinusOne,
         Bug::CounterReset,
@@ -434,10 +413,7 @@ impl Bug {
         Bug::ExpiryFromArrival,
         Bug::GainedSlotKeepsData,
         Bug::AllCountAsLocal,
-        Bug::AcceptedNotTold,
         Bug::TokenNotCompared,
-        Bug::RetriesNotAdopted,
-        Bug::NumberUsedTwice,
         Bug::OverwriteNotCompared,
         Bug::SumNotCompared,
         Bug::DigestNotCompared,
@@ -484,16 +460,13 @@ impl Bug {
     }
 
     /// Bugs that break the guarantees of the sloppy level. `core/tests/coordinator/defaults` catches each step by step.
-    pub const OF_DEFAULTS: [Bug; 14] = [
+    pub const OF_DEFAULTS: [Bug; 11] = [
         Bug::TimesShared,
         Bug::LateChangesAnswered,
         Bug::ForwardsOvertake,
         Bug::LateForwardsApplied,
         Bug::DeleteAnywhere,
         Bug::DecidedValueDeletedPlainly,
-        Bug::AllPromisesForgotten,
-        Bug::RefusalLeavesDoubt,
-        Bug::AdoptionNotNoticed,
         Bug::OnlyFirstOwnerAsked,
         Bug::StandInsCountBesideOwners,
         Bug::CollectedUnderProposal,
@@ -502,11 +475,10 @@ impl Bug {
     ];
 
     /// Bugs in batches and in the sweep of pages.
-    pub const OF_BATCHES: [Bug; 20] = [
+    pub const OF_BATCHES: [Bug; 19] = [
         Bug::ReadKeysFree,
         Bug::BaseNotAgreed,
         Bug::OpenProposalIgnored,
-        Bug::PartAdopted,
         Bug::NoSeal,
         Bug::BatchReplaced,
         Bug::DroppedWhenEntered,

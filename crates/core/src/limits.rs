@@ -336,8 +336,6 @@ pub const NOTED_INTENTS: Knob = knob!(NOTED_INTENTS, 1_024, 2..=4);
 pub const INTENTS_PER_TICK: Knob = knob!(INTENTS_PER_TICK, 16, 1..=2);
 /// With so many owners a proposer and any other owner are a majority, so a proposal can be attached to its prepare.
 pub const ATTACHING_OWNERS: usize = 3;
-/// How often a read-modify-write is recomputed because others have written the key meanwhile.
-pub const RMW_TRIES: u8 = 8;
 /// One step of a proposer's back-off, in milliseconds. A back-off has one to four steps, or more under congestion (rule R30).
 pub const PAXOS_BACKOFF_MS: u64 = 10;
 /// After one acceptor has refused a Paxos round, the others are awaited for this long, in
@@ -345,8 +343,6 @@ pub const PAXOS_BACKOFF_MS: u64 = 10;
 pub const PAXOS_PATIENCE_MS: u64 = 50;
 /// Proposals of other servers that a proposer remembers, to find out whether one of its own has taken effect.
 pub const ATTEMPT_LINKS: Knob = knob!(ATTEMPT_LINKS, 4_096, 2..=16);
-/// If a proposer cannot tell in this many rounds whether its proposal took effect, the outcome is unknown.
-pub const UNCLEAR_TRIES: u8 = 16;
 /// A write is neither forwarded nor proposed in the last third of its timeout. That margin is capped at this many milliseconds.
 pub const LAST_START_MS: u64 = 500;
 /// A forwarded write's deadline is this much earlier at the receiver, in milliseconds, so that a rejection gets back in time.
@@ -365,11 +361,6 @@ pub const RETRY_ANSWER_BYTES: usize = 64;
 pub const RETRY_MS: u64 = 3_600_000;
 /// A retry token may come from a clock that is this far ahead, in milliseconds.
 pub const RETRY_AHEAD_MS: u64 = 60_000;
-/// Keys of a shard for which a proposer keeps its promises, to skip the prepare phase.
-pub const PREPARED_KEYS: usize = 1_024;
-/// A proposer prepares again if its promises were unused for this long, in milliseconds. Another
-/// proposer may have taken over while this one was unreachable.
-pub const PREPARED_MS: u64 = 1_000;
 /// Keys of a shard for which promises to proposers are remembered one by one.
 pub const PROMISES: usize = 65_536;
 /// Most proposals that a shard has accepted and that are not decided as far as it knows.

@@ -85,14 +85,6 @@ impl<V> KeyMap<V> {
         }
     }
 
-    /// Adds an entry, or replaces its value.
-    pub(crate) fn insert(&mut self, key: Bytes, value: V) {
-        match self.get_mut(&key) {
-            Some(old) => *old = value,
-            None => self.insert_new(key, value),
-        }
-    }
-
     /// Adds the entry of a key that has none.
     #[inline]
     pub(crate) fn insert_new(&mut self, key: Bytes, value: V) {
@@ -125,12 +117,6 @@ impl<V> KeyMap<V> {
         }
     }
 
-    pub(crate) fn retain(&mut self, stays: impl Fn(&V) -> bool) {
-        let gone: Vec<Bytes> =
-            self.iter().filter(|(_, value)| !stays(value)).map(|(key, _)| key.clone()).collect();
-        gone.iter().for_each(|key| _ = self.remove(key));
-    }
-
     pub(crate) fn keys(&self) -> impl Iterator<Item = &Bytes> {
         self.iter().map(|(key, _)| key)
     }
@@ -152,16 +138,10 @@ mod tests {
         let (mut table, mut tree) = (KeyMap::default(), BTreeMap::new());
         for step in 0..5_000 {
             let key = &keys[rng.usize(..keys.len())];
-            match rng.u8(..20) {
-                0 => {
-                    table.retain(|value| value % 2 == 0);
-                    tree.retain(|_, value| *value % 2 == 0);
-                }
-                1..10 => assert_eq!(table.remove(key), tree.remove(key)),
-                _ => {
-                    table.insert(key.clone(), step);
-                    tree.insert(key.clone(), step);
-                }
+            assert_eq!(table.remove(key), tree.remove(key));
+            if rng.bool() {
+                table.insert_new(key.clone(), step);
+                tree.insert(key.clone(), step);
             }
             assert!(keys.iter().all(|key| table.get(key) == tree.get(key)) && table.len() == tree.len());
         }
@@ -171,7 +151,7 @@ mod tests {
     fn numbered_keys_spread_over_the_buckets() {
         for width in [4, 12, 20] {
             let mut map = KeyMap::default();
-            (0..512).for_each(|number| map.insert(format!("key:{number:0width$}").into(), number));
+            (0..512).for_each(|number| map.insert_new(format!("key:{number:0width$}").into(), number));
             assert!(map.overflow.len() <= 64, "{width}: {}", map.overflow.len());
         }
     }

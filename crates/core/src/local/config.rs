@@ -72,8 +72,6 @@ pub struct Capacity {
     pub promises: usize,
     /// At least 1; see [`limits::PROPOSALS`].
     pub proposals: usize,
-    /// See [`limits::PREPARED_KEYS`].
-    pub prepared_keys: usize,
     /// At least 1; see [`limits::RMW_BATCH`].
     pub rmw_batch: usize,
     /// At least 1; see [`limits::SMALL_BATCH_KEYS`].
@@ -90,7 +88,6 @@ impl Default for Capacity {
             operations: limits::OPERATIONS,
             promises: limits::PROMISES,
             proposals: limits::PROPOSALS,
-            prepared_keys: limits::PREPARED_KEYS,
             rmw_batch: limits::RMW_BATCH,
             small_batch_keys: limits::SMALL_BATCH_KEYS,
             attached_keys: limits::SMALL_BATCH_KEYS,

@@ -4,7 +4,7 @@
 use crate::{
     base::ids::{Dot, Lsn, MemberNumber},
     protocol::message::{
-        BatchAnswer, Body, Delivered, KeyList, OpId, RepairVerdict, StampedRecord, Terms, Vote, Watermarks,
+        BatchAnswer, Body, Delivered, KeyList, OpId, RepairVerdict, StampedRecord, Terms, Watermarks,
     },
     protocol::request::{Request, Ticket},
     records::tree::Fingerprint,
@@ -46,24 +46,18 @@ pub(crate) enum Step {
     List(KeyListRequest),
     /// The list for an operation of the coordinator; `None` if too many requests were queued.
     Listed(OpId, Option<KeyList>),
-    /// This server's acceptor has voted on its own proposer's prepare or accept with this number.
-    Voted(OpId, u64, Vote),
-    /// A majority has accepted the proposal of an operation.
-    Commit(OpId),
     /// A write has left the line of its key, so the next one may begin.
     NextWrite(Bytes),
-    /// The first read-modify-write of a key has ended, so the next one may begin.
-    NextRmw(Bytes),
-    /// A proposal for a key was accepted long ago, and its proposer seems to be gone.
-    Recover(Slot, Bytes),
     /// The requests in the queue of a slot may run.
     NextBatch(Slot),
     /// The disk has returned all records that the batches of a slot have asked for.
     SlotLoaded(Slot),
-    /// This server's acceptor has answered the round of its own proposer of batches with this number.
-    BatchAnswered(u64, Box<BatchAnswer>),
+    /// This server's acceptor has answered the round of its own proposer with this number.
+    BatchAnswered(Slot, u64, Box<BatchAnswer>),
     /// The slot check of a client's read has failed, so the read begins as a quorum read.
     ReadAgain(Ticket, Box<Request>),
+    /// A checked write is outdated, so its client gets a read.
+    ReadInstead(OpId),
     /// A change that only reads has failed at this owner, which is not its proposer.
     ForwardRead(OpId),
     /// The copies of a slot have differed for a while.
@@ -87,25 +81,6 @@ pub(crate) struct Requester {
     pub(crate) op: OpId,
     /// The answer is useless after this, in monotonic milliseconds of this server.
     pub(crate) until_ms: u64,
-}
-
-/// A write that takes effect once a majority has accepted it: see [`Body::Accept`].
-#[derive(Clone, Debug)]
-pub(crate) struct Proposal {
-    pub(crate) watermark: Hlc,
-    pub(crate) repeats: bool,
-    pub(crate) current: bool,
-    pub(crate) is_compressed: bool,
-    pub(crate) write: Arc<Write>,
-}
-
-/// A proposal that came with its prepare: see [`Body::Attached`].
-#[derive(Debug)]
-pub(crate) struct Attached {
-    pub(crate) watermarks: Watermarks,
-    pub(crate) digest: u128,
-    pub(crate) is_compressed: bool,
-    pub(crate) write: Arc<Write>,
 }
 
 /// A request for the keys of some slots.
@@ -135,20 +110,8 @@ pub(crate) enum Task {
     MintAsStandIn(OpId),
     /// Another owner has accepted the offer of the coordinator, so the write enters the record.
     StoreOffered(OpId, Arc<Write>),
-    /// A decided write enters the record.
-    Commit(OpId),
-    /// The proposer tries to skip the prepare phase, or to attach its proposal.
-    SkipPrepare(OpId),
-    /// A prepare from a proposer, with its ballot.
-    Promise(Requester, u64),
-    /// An accept request from a proposer.
-    Propose(Requester, Box<Proposal>),
-    /// A proposer has named the decided proposal.
-    TakeDecided(MemberNumber, Dot),
-    /// This owner lacks a decided proposal.
-    SendLastDecided(MemberNumber),
-    /// A prepare with its proposal. The promise is given.
-    Attached(Requester, Box<Attached>),
+    /// A sloppy delete has no majority. It becomes a plain write if the value allows that.
+    DeletePlainly(OpId),
     /// A batch needs the record of this key.
     Load(Bytes),
     /// An owner has reported this record, and gets this server's if that differs.
@@ -184,11 +147,9 @@ impl Task {
     pub(crate) fn requester(&self) -> Option<(MemberNumber, Option<OpId>)> {
         match self {
             Task::TakeWrite(from, op, ..) | Task::TakeHint(from, op, ..) => Some((*from, Some(*op))),
-            Task::AnswerRead(requester, ..)
-            | Task::AnswerProbe(requester)
-            | Task::Promise(requester, _)
-            | Task::Attached(requester, _)
-            | Task::Propose(requester, ..) => Some((requester.from, Some(requester.op))),
+            Task::AnswerRead(requester, ..) | Task::AnswerProbe(requester) => {
+                Some((requester.from, Some(requester.op)))
+            }
             Task::Hint(task) => task.requester(),
             Task::TakeRepair(from, op, _) => Some((*from, *op)),
             _ => None,
@@ -310,8 +271,6 @@ pub(crate) enum Waiter {
     OwnRepair(OpId, RepairVerdict),
     /// An answer to another server.
     Answer(MemberNumber, Slot, Body),
-    /// A vote for a proposer, with the slot and the number in the request.
-    Vote(Requester, Slot, u64, Vote),
     /// An answer for the proposer of a batch, with the slot and the number of the round.
     Batch(MemberNumber, Slot, u64, Box<BatchAnswer>),
     /// The confirmation of a GC round: slot, coordinator, round.

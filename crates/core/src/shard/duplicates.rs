@@ -1,7 +1,7 @@
-//! Recognises a proposal that arrives twice, as an anti-replay window does.
+//! Recognises an offer that arrives twice, as an anti-replay window does.
 //!
-//! A proposer applies its changes again if all owners have refused them (rule R39). So an owner must vote once: it must neither accept a
-//! duplicate after a refusal, nor refuse a duplicate after an acceptance.
+//! A coordinator mints its write again if all owners have declined it. So an owner must judge an offer once: it must neither accept a
+//! duplicate after a refusal, nor decline a duplicate after an acceptance.
 
 use crate::{
     base::{ids::MemberNumber, small_map::SmallMap},
@@ -11,24 +11,24 @@ use crate::{
 };
 use alloc::collections::VecDeque;
 
-/// How many proposals of each peer are remembered.
+/// How many offers of each peer are remembered.
 const WINDOW: usize = 128;
 
-/// The latest proposals of one peer.
+/// The latest offers of one peer.
 #[derive(Debug, Default)]
-struct PeerProposals {
+struct PeerOffers {
     /// The number, the operation and the slot of each. Two shards of the peer may use the same number and operation.
     latest: VecDeque<(u64, OpId, Slot)>,
     highest: u64,
 }
 
-/// The latest single-key proposals that a shard has received.
+/// The latest offers that a shard has received.
 #[derive(Debug, Default)]
-pub(super) struct ReceivedProposals {
-    peers: SmallMap<MemberNumber, PeerProposals>,
+pub(super) struct ReceivedOffers {
+    peers: SmallMap<MemberNumber, PeerOffers>,
 }
 
-impl ReceivedProposals {
+impl ReceivedOffers {
     /// Notes a write with this time, if it is an offer. False: that offer has arrived before.
     #[inline]
     pub(super) fn is_new_write(
@@ -53,11 +53,11 @@ impl ReceivedProposals {
         }
     }
 
-    /// Notes a proposal. False: it has arrived before.
+    /// Notes an offer. False: it has arrived before.
     #[inline]
-    pub(super) fn is_new(&mut self, from: MemberNumber, op: OpId, slot: Slot, number: u64) -> bool {
-        let PeerProposals { latest, highest } = self.peers.entry(from).or_default();
-        // Numbers mostly rise, so few proposals need the search.
+    fn is_new(&mut self, from: MemberNumber, op: OpId, slot: Slot, number: u64) -> bool {
+        let PeerOffers { latest, highest } = self.peers.entry(from).or_default();
+        // Numbers mostly rise, so few offers need the search.
         if number <= *highest && latest.contains(&(number, op, slot)) {
             return false;
         }

@@ -131,7 +131,7 @@ impl Shard {
     fn judge_waits(&mut self, now: Now, out: &mut Outbox) {
         let (env, now_ms, is_serving) = (&self.env, now.mono_ms, self.is_serving(now));
         let Judge { waits, disk, holds, .. } = &mut self.machines.judge;
-        waits.note_run(self.machines.coordinator.batches().take_longest_run_ms());
+        waits.note_run(self.machines.coordinator.proposer().take_longest_run_ms());
         waits.note_disk_wait(env.replica.awaits_log_since_ms(), now_ms);
         waits.note_disk_wait(env.replica.awaits_record_since_ms(), now_ms);
         waits.note_disk_wait(disk.stalled_since_ms(), now_ms);

@@ -96,7 +96,7 @@ impl Machines {
         self.rebuilds.follow(before, cx);
         self.gc.forget();
         self.catch_up.enter(&mut self.comparer, cx);
-        self.coordinator.batches().layout_changed(cx);
+        self.coordinator.proposer().layout_changed(cx);
         self.coordinator.restart_all(cx);
     }
 

@@ -32,6 +32,7 @@ pub(super) fn epoch_bound_request(body: &Body) -> Option<EpochBoundRequest> {
         Body::Exchange(exchange) if !exchange.is_answer() => None,
         // Both requests and answers of GC rounds are valid only under one layout.
         Body::Rounds(_) => None,
+        Body::Attached { .. } => None,
         Body::Batch { request, .. } if request.is_answered() => None,
         Body::Write { op, .. }
         | Body::Overwrite { op, .. }
@@ -41,9 +42,6 @@ pub(super) fn epoch_bound_request(body: &Body) -> Option<EpochBoundRequest> {
         | Body::DirectRead { op, .. }
         | Body::Forward { op, .. }
         | Body::Probe { op, .. }
-        | Body::Prepare { op, .. }
-        | Body::Accept { op, .. }
-        | Body::Attached { op, .. }
         | Body::Deliver { op, .. }
         | Body::Count { op, .. }
         | Body::List { op, .. }
@@ -63,8 +61,6 @@ pub(super) fn is_epoch_bound_answer(body: &Body) -> bool {
             | Body::DirectReadAck { .. }
             | Body::RepairAck { .. }
             | Body::ListAck { .. }
-            | Body::Vote { .. }
-            | Body::AttachedAck { .. }
             | Body::BatchAck { .. }
             | Body::Exchange(_)
     )

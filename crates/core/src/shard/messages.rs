@@ -5,16 +5,16 @@ use super::{
     message_kinds::{EpochBoundRequest, epoch_bound_request, is_epoch_bound_answer, is_for_client},
 };
 use crate::{
-    base::ids::{Actor, Dot, MemberNumber},
+    base::ids::MemberNumber,
     bug::Bug,
-    local::replica::{Context, batch, decision, quota::Quotas, uses},
+    local::replica::{Context, batch, batch::alone, quota::Quotas, uses},
     protocol::message::{
-        BatchAnswer, Body, BodyRef, Exchange, Message, MessageRef, OpId, OpRef, ReadVerdict, Terms, Vote,
-        Watermarks, WriteVerdict,
+        BatchAnswer, Body, BodyRef, Exchange, Message, MessageRef, OpId, OpRef, ReadVerdict, Terms,
+        WriteVerdict,
     },
     protocol::outbox::{Action, Outbox},
     protocol::request::{Outcome, Rejected, Request},
-    protocol::task::{Attached, HintTask, KeyListRequest, Proposal, Requester, Task},
+    protocol::task::{HintTask, KeyListRequest, Requester, Task},
     records::storage::{LoadError, Storage},
     records::version::{Record, Write},
     records::{point::Point, slot::Slot},
@@ -60,14 +60,14 @@ impl Shard {
             // In a loop of their own, the cache misses overlap.
             for message in messages {
                 match message.body {
-                    BodyRef::Attached { write, .. } => cx.prefetch_vote(message.slot, write),
-                    BodyRef::Decided { .. } => cx.prefetch_commit(message.slot),
+                    BodyRef::Attached { write, .. } => Write::short_key_of(write)
+                        .into_iter()
+                        .for_each(|key| alone::prefetch_promise(message.slot, key, cx)),
+                    BodyRef::Decided { .. } => alone::prefetch_commit(message.slot, cx),
                     BodyRef::Forward { key, request: OpRef::Rmw(_), .. } => {
-                        cx.prefetch_promise(message.slot, key)
+                        alone::prefetch_promise(message.slot, key, cx)
                     }
-                    BodyRef::AttachedAck { .. } => {
-                        machines.coordinator.proposer().prefetch_vote(message.op, cx)
-                    }
+                    BodyRef::Stored => machines.coordinator.proposer().prefetch_vote(message.slot, cx),
                     _ => {}
                 }
             }
@@ -110,10 +110,7 @@ impl Machines {
                 );
             }
             BodyRef::Accepted => self.coordinator.write_answered(op, from, WriteVerdict::Accepted, cx),
-            BodyRef::Decided { key, digest } => {
-                let dot = Dot { actor: Actor::decider(message.epoch), counter: op.0 };
-                return decision::try_fast_decided(slot, key, dot, digest, cx);
-            }
+            BodyRef::Decided { origin, is_last } => return is_last && alone::try_commit(slot, origin, cx),
             BodyRef::Forward { key, request, level, timeout_ms } => {
                 let (key, asked) = (cx.copies().of(key), request.to_op(|bytes| cx.copies().of(bytes)));
                 let request = Request { key, op: asked, level, timeout_ms: timeout_ms.into() };
@@ -135,10 +132,11 @@ impl Machines {
                 self.coordinator.forward_answered(op, from, message.changed(reply, acks), cx);
             }
             BodyRef::Attached { watermarks, digest, write } => {
-                let requester = Requester { from, op, until_ms: u64::MAX };
-                self.attached(requester, slot, (watermarks, digest), Bytes::copy_from_slice(write), cx);
+                alone::attached((from, op.0), slot, (watermarks, digest), &Bytes::copy_from_slice(write), cx);
             }
-            BodyRef::AttachedAck { number } => self.coordinator.voted(op, from, number, Vote::Accepted, cx),
+            BodyRef::Stored => {
+                self.coordinator.proposer().answered((slot, op.0), from, BatchAnswer::Stored, cx)
+            }
             BodyRef::Same(stamp) => self.coordinator.read_answered(op, from, ReadVerdict::Same { stamp }, cx),
         }
         true
@@ -154,7 +152,6 @@ impl Machines {
             }
             if message.epoch != epoch && !(message.epoch < epoch && accepts_stale) {
                 self.layouts.peer_has_newer(from, message.epoch, cx);
-                self.coordinator.proposer().saw_refused(&message.body);
                 let requester = match message.body {
                     Body::PassedWrite { coordinator, .. } => coordinator,
                     _ => from,
@@ -231,7 +228,6 @@ impl Machines {
             Body::Write { op, terms, write } => {
                 let Err(reason) = cx.try_fast_write((from, op, terms), slot, &write) else { return };
                 cx.count_slow(reason);
-                self.coordinator.proposer().saw_proposal(&write);
                 self.task(slot, write.key.clone(), Task::TakeWrite(from, op, terms, write), cx);
             }
             Body::SharedWrite { op, pass_to, write } => {
@@ -239,11 +235,9 @@ impl Machines {
                 let others = pass_to.into_iter().filter(|&member| member != cx.config.me).collect();
                 let body = Body::PassedWrite { op, coordinator: from, write: write.clone() };
                 cx.send_all(others, Some(slot), left_ms, body);
-                self.coordinator.proposer().saw_proposal(&write);
                 self.task(slot, write.key.clone(), Task::TakeWrite(from, op, Terms::Store, write), cx);
             }
             Body::PassedWrite { op, coordinator, write } => {
-                self.coordinator.proposer().saw_proposal(&write);
                 self.task(slot, write.key.clone(), Task::TakeWrite(coordinator, op, Terms::Store, write), cx);
             }
             Body::DirectRead { op, key, is_whole, durable } => {
@@ -266,46 +260,14 @@ impl Machines {
                 self.active_expiry.answer_report(from, (slot, &key), &records, cx);
                 self.task(slot, key, Task::TakeRepair(from, op, records), cx);
             }
-            Body::Prepare { op, number, watermarks, key } if Slot::of(&key) == slot => {
-                cx.promise(Requester { from, op, until_ms }, slot, key, number, watermarks);
-            }
-            Body::Accept { op, watermark, repeats, current, is_compressed, write } => {
-                if !self.received.is_new(from, op, slot, write.dot.counter) {
-                    return;
-                }
-                self.coordinator.proposer().saw_proposal(&write);
-                let (key, requester) = (write.key.clone(), Requester { from, op, until_ms });
-                let proposal = Box::new(Proposal { watermark, repeats, current, is_compressed, write });
-                self.task(slot, key, Task::Propose(requester, proposal), cx);
-            }
-            Body::Attached { op, watermarks, digest, write } => {
-                self.attached(Requester { from, op, until_ms }, slot, (watermarks, digest), write, cx);
+            Body::Attached { round, watermarks, digest, write } => {
+                alone::attached((from, round), slot, (watermarks, digest), &write, cx);
             }
             Body::Probe { op, key } => {
                 self.task(slot, key, Task::AnswerProbe(Requester { from, op, until_ms }), cx);
             }
             other => self.other_request(from, slot, until_ms, other, cx),
         }
-    }
-
-    /// Handles a prepare with an attached proposal.
-    fn attached(
-        &mut self,
-        requester: Requester,
-        slot: Slot,
-        (watermarks, digest): (Watermarks, u128),
-        encoded: Bytes,
-        cx: &mut Context<'_>,
-    ) {
-        let Some(write) = Write::from_encoded(&encoded).filter(|write| Slot::of(&write.key) == slot) else {
-            return;
-        };
-        if !self.received.is_new(requester.from, requester.op, slot, write.dot.counter) {
-            return;
-        }
-        self.coordinator.proposer().saw_proposal(&write);
-        let (is_compressed, write) = (Write::is_compressed(&encoded), Arc::new(write));
-        cx.take_attached(requester, slot, Attached { watermarks, digest, is_compressed, write }, &encoded);
     }
 
     /// Handles a request of a peer that is not for the record of one key.
@@ -331,9 +293,6 @@ impl Machines {
                 }
             }
             Body::Batch { round, request } => {
-                if let Some(batch) = request.batch() {
-                    batch.writes.iter().for_each(|write| self.coordinator.proposer().saw_proposal(write));
-                }
                 batch::receive(from, slot, round, *request, cx);
             }
             Body::Deliver { op, writes } => self.hints.take_delivery(from, op, slot, writes, cx),
@@ -412,7 +371,7 @@ impl Machines {
             Body::NeedLayout { op: Some(op) } => self.coordinator.resend_later(op, from, true, cx),
             Body::NeedLayout { op: None } => {
                 let Some(slot) = message.slot else { return };
-                self.coordinator.batches().owner_lags(slot, from, cx);
+                self.coordinator.proposer().owner_lags(slot, from, cx);
                 self.rebuilds.source_lags(slot, from, cx);
                 self.catch_up.owner_lags(slot, from, cx);
             }
@@ -461,27 +420,17 @@ impl Machines {
     /// Handles votes and decisions, and passes on any other message.
     fn paxos_answer(&mut self, from: MemberNumber, message: Message, cx: &mut Context<'_>) {
         match message.body {
-            Body::Vote { op, number, vote } => self.coordinator.voted(op, from, number, vote, cx),
-            Body::AttachedAck { op, number } => self.coordinator.voted(op, from, number, Vote::Accepted, cx),
-            Body::Decided { key, number, digest } => {
-                let dot = Dot { actor: Actor::decider(message.epoch), counter: number };
-                decision::decided(from, (message.slot, key), dot, digest, cx);
-            }
-            Body::NotHeld { key } => {
-                self.coordinator.proposer().pause_deltas(cx);
-                decision::not_held(from, (message.slot, key), cx);
-            }
             Body::Uses(bytes) => uses::receive(from, message.slot, &bytes, cx),
             Body::Wake { key } => cx.out.actions.push(Action::Wake(key)),
             Body::BatchAck { round, answer } => {
-                let mut proposer = self.coordinator.batches();
-                message.slot.into_iter().for_each(|slot| proposer.note_voter(slot, from, &answer, cx));
-                proposer.answered(round, from, *answer, cx);
+                if let Some(slot) = message.slot {
+                    self.coordinator.proposer().answered((slot, round), from, *answer, cx);
+                }
             }
             // A request without an answer.
             Body::Batch { round, request } => {
                 if let Some(slot) = message.slot {
-                    self.coordinator.batches().extend_forwarded(from, &request, cx);
+                    self.coordinator.proposer().extend_forwarded(from, &request, cx);
                     batch::receive(from, slot, round, *request, cx);
                 }
             }
@@ -490,17 +439,9 @@ impl Machines {
     }
 
     /// A message could not be sent: its receiver counts as not answering.
-    pub(super) fn send_failed(&mut self, peer: MemberNumber, body: &Body, cx: &mut Context<'_>) {
-        match body {
+    pub(super) fn send_failed(&mut self, peer: MemberNumber, message: &Message, cx: &mut Context<'_>) {
+        match &message.body {
             Body::Forward { op, .. } => _ = self.coordinator.hand_back(*op, peer, Again::Elsewhere, cx),
-            Body::Prepare { op, number, .. } => self.coordinator.voted(*op, peer, *number, Vote::Refused, cx),
-            Body::Attached { op, write, .. } => {
-                let write = Write::from_encoded(write).expect("this server has encoded the write");
-                self.coordinator.voted(*op, peer, write.dot.counter, Vote::Refused, cx)
-            }
-            Body::Accept { op, write, .. } => {
-                self.coordinator.voted(*op, peer, write.dot.counter, Vote::Refused, cx)
-            }
             Body::Write { op, terms, .. } | Body::Overwrite { op, terms, .. } if *terms != Terms::Store => {
                 self.coordinator.write_answered(*op, peer, WriteVerdict::Declined(None), cx)
             }
@@ -515,8 +456,9 @@ impl Machines {
             | Body::ListNames { op, .. }
             | Body::Hint { op: Some(op), .. }
             | Body::Repair { op: Some(op), .. } => self.coordinator.member_failed(*op, peer, cx),
-            Body::Batch { round, .. } => {
-                self.coordinator.batches().answered(*round, peer, BatchAnswer::Refused, cx)
+            Body::Batch { round, .. } | Body::Attached { round, .. } => {
+                let Some(slot) = message.slot else { return };
+                self.coordinator.proposer().answered((slot, *round), peer, BatchAnswer::Refused, cx)
             }
             Body::Exchange(Exchange::Rebuild { .. } | Exchange::Supplement { .. }) => {
                 self.rebuilds.peer_lost(peer, cx)

@@ -99,7 +99,7 @@ struct Machines {
     catch_up: CatchUp,
     drain: Drain,
     judge: fitness::Judge,
-    received: duplicates::ReceivedProposals,
+    received: duplicates::ReceivedOffers,
     /// The epoch for which this shard has reported that it is ready; 0 before the first report.
     ready: Epoch,
 }
@@ -228,14 +228,13 @@ impl Shard {
             machines.lister.tick(cx);
             machines.repeat_held_reads(cx);
             machines.with_snapshots(cx, |snapshots, cx| snapshots.tick(cx));
-            cx.votes_tick();
             cx.reads_tick();
             cx.release_copies();
             machines.gc.tick(&mut machines.hints, cx);
             if !machines.drain.has_begun() {
-                machines.sweep.tick(machines.coordinator.batches(), cx);
-                machines.reclaimer.tick(machines.coordinator.batches(), cx);
-                machines.active_expiry.tick(machines.coordinator.batches(), cx);
+                machines.sweep.tick(machines.coordinator.proposer(), cx);
+                machines.reclaimer.tick(machines.coordinator.proposer(), cx);
+                machines.active_expiry.tick(machines.coordinator.proposer(), cx);
                 machines.renames.tick(cx);
             }
             machines.catch_up.tick(&mut machines.gc, &mut machines.comparer, cx);
@@ -305,7 +304,7 @@ impl Shard {
         store: &mut dyn Storage,
         out: &mut Outbox,
     ) {
-        self.input(now, store, out, |machines, cx| machines.send_failed(peer, &message.body, cx));
+        self.input(now, store, out, |machines, cx| machines.send_failed(peer, message, cx));
     }
 
     /// The next layout record is on disk. It takes effect immediately, also for operations in flight.

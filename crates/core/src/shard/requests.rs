@@ -50,7 +50,7 @@ impl Machines {
 impl Shard {
     /// The time of an [`Action::DelayBatch`](crate::protocol::outbox::Action::DelayBatch) is over.
     pub fn end_batch_delays(&mut self, now: Now, store: &mut dyn Storage, out: &mut Outbox) {
-        self.input(now, store, out, |machines, cx| machines.coordinator.batches().wake_queues(cx));
+        self.input(now, store, out, |machines, cx| machines.coordinator.proposer().wake_queues(cx));
     }
 
     /// A client's request for a key of this shard. The ticket comes back exactly once: in `out.replies`, or with
@@ -77,7 +77,7 @@ impl Shard {
                 if request.op == Op::Get {
                     let read = Some((request.key.clone(), request.level));
                     machines.expiries.begin(ticket, Keyspace::Namespace, read, request.timeout_ms, cx);
-                    if machines.coordinator.batches().try_checked_read(ticket, slot, &request, cx) {
+                    if machines.coordinator.proposer().try_checked_read(ticket, slot, &request, cx) {
                         return;
                     }
                 }
@@ -109,7 +109,7 @@ impl Shard {
     ) -> Option<Vec<(Bytes, Option<Bytes>)>> {
         self.asked_ms = Some(now.mono_ms);
         self.input(now, store, out, |machines, cx| {
-            machines.coordinator.batches().try_checked_gets(ticket, gets, cx)
+            machines.coordinator.proposer().try_checked_gets(ticket, gets, cx)
         })
     }
 

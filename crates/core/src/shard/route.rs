@@ -5,12 +5,10 @@ use super::Machines;
 use crate::{
     base::ids::Lsn,
     local::hints::StoredHints,
-    local::replica::{Context, Current, LookupResult, NotedIntents, batch, decision, refusal},
-    protocol::message::{
-        BatchAnswer, Body, Delivered, ReadVerdict, RepairVerdict, Terms, Vote, WriteVerdict,
-    },
+    local::replica::{Context, Current, LookupResult, NotedIntents, batch, refusal},
+    protocol::message::{BatchAnswer, Body, Delivered, ReadVerdict, RepairVerdict, Terms, WriteVerdict},
     protocol::task::{HintTask, Requester, Step, Task, Waiter},
-    protocol::{outbox::Event, request::Rejected},
+    protocol::{outbox::Event, request::Outcome, request::Rejected},
     records::slot::Slot,
     records::storage::{LoadError, Page, Probe},
     requests::coordinator::Origin,
@@ -56,15 +54,12 @@ impl Machines {
                 Step::Deliver(target) => self.hints.walk(target, cx),
                 Step::List(question) => self.lister.asked(question, cx),
                 Step::Listed(op, list) => self.coordinator.listed(op, cx.config.me, list, cx),
-                Step::Voted(op, number, vote) => self.coordinator.voted(op, cx.config.me, number, vote, cx),
-                Step::Commit(op) => self.coordinator.commit(op, cx),
                 Step::NextWrite(key) => self.coordinator.advance_line(&key, cx),
-                Step::NextRmw(key) => self.coordinator.proposer().begin_next(&key, cx),
-                Step::Recover(slot, key) => self.coordinator.recover(slot, key, cx),
-                Step::NextBatch(slot) => self.coordinator.batches().advance(slot, cx),
-                Step::SlotLoaded(slot) => self.coordinator.batches().slot_loaded(slot, cx),
-                Step::BatchAnswered(round, answer) => {
-                    self.coordinator.batches().answered(round, cx.config.me, *answer, cx)
+                Step::ReadInstead(op) => self.coordinator.read_instead(op, cx),
+                Step::NextBatch(slot) => self.coordinator.proposer().advance(slot, cx),
+                Step::SlotLoaded(slot) => self.coordinator.proposer().slot_loaded(slot, cx),
+                Step::BatchAnswered(slot, round, answer) => {
+                    self.coordinator.proposer().answered((slot, round), cx.config.me, *answer, cx)
                 }
                 Step::ReadAgain(ticket, read) => {
                     self.coordinator.begin_ordered(Origin::Client(ticket), read.slot(), *read, cx)
@@ -108,13 +103,9 @@ impl Machines {
         if let (Task::Load(_), Ok(_)) = (&task, &looked) {
             return batch::loaded(slot, key, looked, cx);
         }
-        let current = match (Current::new(looked, probe), &task) {
-            (current, &Task::Commit(op)) => return self.coordinator.commit_decided(op, slot, current, cx),
-            (current, &Task::SkipPrepare(op)) => {
-                return self.coordinator.rmw_record_loaded(op, slot, &key, current, cx);
-            }
-            (Ok(current), _) => current,
-            (Err(error), _) => return self.refuse(slot, task, error, cx),
+        let current = match Current::new(looked, probe) {
+            Ok(current) => current,
+            Err(error) => return self.refuse(slot, task, error, cx),
         };
         if let Some(strict) = self.coordinator.strictness_of_quorum_read(&task)
             && NotedIntents::delays_read(slot, &key, &current.record, strict, cx)
@@ -173,24 +164,9 @@ impl Machines {
                 let body = Body::ProbeAck { op, record: Some(current.encoded), probe: current.probe };
                 cx.send(from, Some(slot), 0, body);
             }
-            Task::TakeDecided(from, dot) => decision::take_decided(from, (slot, key), dot, current, cx),
-            Task::SendLastDecided(to) => decision::send_last_decided(to, slot, key, current, cx),
+            Task::DeletePlainly(op) => self.coordinator.delete_plainly(op, &current.record, cx),
             Task::SendOwnRecord(to, theirs) => batch::send_own_record(to, (slot, key), &theirs, current, cx),
-            Task::Promise(requester, number) => cx.promised(requester, slot, &key, number, current),
-            Task::Attached(requester, attached) => cx.vote_on_attached(requester, slot, *attached, current),
-            Task::Propose(requester, proposal) if requester.from != cx.config.me => {
-                cx.vote_on_proposal(requester, slot, *proposal, current);
-            }
-            Task::Propose(requester, proposal) => {
-                let is_awaited =
-                    self.coordinator.proposer().awaits_own_vote(requester.op, proposal.write.dot.counter);
-                if is_awaited && cx.vote_on_proposal(requester, slot, *proposal, current) {
-                    self.coordinator.proposer().ask_other_voters(requester.op, true, cx);
-                }
-            }
-            Task::Hint(_) | Task::Load(_) | Task::Commit(_) | Task::SkipPrepare(_) => {
-                unreachable!("handled above")
-            }
+            Task::Hint(_) | Task::Load(_) => unreachable!("handled above"),
         }
     }
 
@@ -206,17 +182,7 @@ impl Machines {
             Task::Rebuild(task) => self.rebuilds.refused(slot, *task, cx),
             Task::Gc(task) => self.gc.refused(*task, error, cx),
             Task::Mint(op) | Task::MintAsStandIn(op) => self.coordinator.write_rejected(op, error.into(), cx),
-            Task::Commit(op) => self.coordinator.commit_decided(op, slot, Err(error), cx),
-            Task::SkipPrepare(op) => {
-                self.coordinator.rmw_record_loaded(op, slot, &Bytes::new(), Err(error), cx)
-            }
-            Task::Promise(requester, number) => cx.cast(requester, slot, number, Vote::Refused),
-            Task::Propose(requester, proposal) => {
-                cx.cast(requester, slot, proposal.write.dot.counter, Vote::Refused)
-            }
-            Task::Attached(requester, attached) => {
-                cx.cast(requester, slot, attached.write.dot.counter, Vote::Refused)
-            }
+            Task::DeletePlainly(op) => self.coordinator.finish(op, Outcome::Rejected(error.into()), cx),
             Task::Read(op) => self.coordinator.read_refused(op, me, error.into(), cx),
             Task::ReadRepair(Some(op), _) => {
                 self.coordinator.repair_answered(op, me, RepairVerdict::Refused, cx);
@@ -242,7 +208,7 @@ impl Machines {
             Task::Load(key) => batch::loaded(slot, key, Err(error), cx),
             // No operation waits for these.
             Task::ReadRepair(None, _) | Task::TakeRepair(_, None, _) => {}
-            Task::TakeDecided(..) | Task::SendLastDecided(_) | Task::SendOwnRecord(..) => {}
+            Task::SendOwnRecord(..) => {}
         }
     }
 
@@ -292,7 +258,7 @@ impl Machines {
             || self.rebuilds.send_served_page(&page, cx)
             || cx.counted_page(&page)
             || self.gc.swept_page(&page, cx)
-            || self.sweep.paged(&page, self.coordinator.batches(), cx)
+            || self.sweep.paged(&page, self.coordinator.proposer(), cx)
             || self.reclaimer.paged(&page, cx)
             || crate::local::replica::ObservedSlots::paged(&page, cx)
             || self.snapshots.paged(&page, cx)
@@ -314,16 +280,8 @@ impl Machines {
                 Waiter::OwnRead(op, ..) | Waiter::OwnRepair(op, _) if void(op) => {
                     coordinator.read_failed(op, me, cx);
                 }
-                // A refusal would wrongly claim that this server has not stored the proposal.
-                Waiter::Vote(_, slot, _, Vote::Accepted)
-                | Waiter::Answer(_, slot, Body::AttachedAck { .. })
-                    if cx.is_void(slot, lsn) => {}
                 Waiter::Answer(to, slot, body) if cx.is_void(slot, lsn) => {
                     cx.send(to, Some(slot), 0, refusal(body));
-                }
-                Waiter::Vote(requester, slot, number, vote) => {
-                    let vote = if cx.is_void(slot, lsn) { Vote::Refused } else { vote };
-                    cx.cast(requester, slot, number, vote);
                 }
                 Waiter::Batch(to, slot, round, answer) => {
                     let answer = if cx.is_void(slot, lsn) { BatchAnswer::Refused } else { *answer };

@@ -124,6 +124,8 @@ impl DiskThreads<'_> {
     /// The last step of a clean stop: writes the memtables to tables, so that the next start need not replay the log.
     /// Data that is not flushed within a few seconds stays in the log. Nothing else runs on this thread any more.
     pub(crate) fn flush_memtables_at_stop(&mut self) {
+        self.store.touch();
+        self.serve();
         let shared = self.shared;
         let mailbox = &shared.mailboxes[usize::from(self.id)];
         let unflushed = |store: &Store| {

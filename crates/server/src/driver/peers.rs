@@ -42,10 +42,6 @@ impl Driver {
         let (engine, slot) = (&mut self.store.engine, message.slot);
         match message.body {
             BodyRef::Attached { .. } => engine.expect_proposal(slot),
-            BodyRef::Decided { key, .. } => {
-                engine.expect_proposal(slot);
-                engine.expect(slot, key, true);
-            }
             _ => {}
         }
         if let Some((key, changes)) = message.looks_up() {

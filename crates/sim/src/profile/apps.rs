@@ -81,7 +81,6 @@ fn capacity(rng: &mut Rng) -> Capacity {
         operations: size(4..=32, defaults.operations),
         promises: size(1..=24, defaults.promises),
         proposals: size(1..=12, defaults.proposals),
-        prepared_keys: size(0..=8, defaults.prepared_keys),
         rmw_batch: size(1..=4, defaults.rmw_batch),
         ..defaults
     }

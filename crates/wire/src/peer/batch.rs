@@ -13,8 +13,8 @@ use crate::{
 use alloc::vec::Vec;
 use bytes::{Buf, Bytes};
 use clockwise_core::{
-    base::ids::{Epoch, MemberNumber},
-    protocol::message::{BodyRef, Message, MessageRef, OpId, OpRef, Stamp, Terms, Watermarks},
+    base::ids::{Actor, Dot, Epoch, MemberNumber},
+    protocol::message::{BatchId, BodyRef, Message, MessageRef, OpId, OpRef, Stamp, Terms, Watermarks},
     protocol::request::Ack,
     records::slot::Slot,
     records::tree::{Fingerprint, ReadProof},
@@ -30,11 +30,12 @@ const OVERWRITE: u8 = 2;
 const READ: u8 = 3;
 const SAME: u8 = 4;
 const ATTACHED: u8 = 5;
-const ATTACHED_ACK: u8 = 6;
+const STORED: u8 = 6;
 const OFFER: u8 = 7;
 const EAGER_OFFER: u8 = 8;
 const ACCEPTED: u8 = 9;
 const DECIDED: u8 = 16;
+const DECIDED_LAST: u8 = 17;
 const CHANGED: u8 = 32;
 const FORWARD_GET: u8 = 33;
 const FORWARD_SET: u8 = 34;
@@ -104,17 +105,17 @@ impl BatchWriter {
                 read_code(READ_HEAD + u8::from(is_whole), durable)
             }
             BodyRef::Attached { .. } => ATTACHED,
-            BodyRef::AttachedAck { .. } => ATTACHED_ACK,
+            BodyRef::Stored => STORED,
             BodyRef::Same(_) => SAME,
             BodyRef::Changed { .. } => CHANGED,
             BodyRef::Written { existed, .. } => CREATED + u8::from(existed),
             BodyRef::DirectReadAck { is_whole, .. } => HEAD + u8::from(is_whole),
             BodyRef::Forward { request, .. } => forward_code(request),
-            BodyRef::Decided { .. } => DECIDED,
+            BodyRef::Decided { is_last, .. } => DECIDED + u8::from(is_last),
         };
         put!(out, code, message.slot.number(), message.deadline_ms, message.time.0, message.op.0);
         match message.body {
-            BodyRef::Taken { .. } | BodyRef::Accepted => {}
+            BodyRef::Taken { .. } | BodyRef::Accepted | BodyRef::Stored => {}
             BodyRef::Overwrite { key, over, change, record, .. } => {
                 put!(out, change, key.len() as u16, over.len() as u16, record.len() as u16);
                 [key, over, record].into_iter().for_each(|bytes| out.extend_from_slice(bytes));
@@ -123,8 +124,7 @@ impl BatchWriter {
                 key,
                 digest: Fingerprint::Digest(digest) | Fingerprint::Proof(ReadProof(digest)),
                 ..
-            }
-            | BodyRef::Decided { key, digest } => {
+            } => {
                 put!(out, digest, key.len() as u16);
                 out.extend_from_slice(key);
             }
@@ -144,7 +144,9 @@ impl BatchWriter {
                 put!(out, digest, write.len() as u16);
                 out.extend_from_slice(write);
             }
-            BodyRef::AttachedAck { number } => put!(out, number),
+            BodyRef::Decided { origin: BatchId { dot, proposer }, .. } => {
+                put!(out, dot.actor.member.0, dot.actor.incarnation, dot.counter, proposer.0);
+            }
             BodyRef::Same(stamp) => {
                 put!(out, stamp.epoch.0, stamp.sender.0, stamp.incarnation, stamp.fence.0, stamp.watermark.0);
             }
@@ -257,16 +259,17 @@ fn take_message<'a>(epoch: Epoch, rest: &mut &'a [u8]) -> Option<MessageRef<'a>>
                 if kind == READ { Fingerprint::Digest(bits) } else { Fingerprint::Proof(ReadProof(bits)) };
             BodyRef::Read { digest, durable, key: rest.split_off(..usize::from(length))? }
         }
-        DECIDED => {
-            let (digest, length) = (take!(rest, u128), take!(rest, u16));
-            BodyRef::Decided { digest, key: rest.split_off(..usize::from(length))? }
+        DECIDED | DECIDED_LAST => {
+            let actor = Actor { member: MemberNumber(take!(rest, u32)), incarnation: take!(rest, u32) };
+            let (dot, proposer) = (Dot { actor, counter: take!(rest, u64) }, MemberNumber(take!(rest, u32)));
+            BodyRef::Decided { origin: BatchId { dot, proposer }, is_last: code == DECIDED_LAST }
         }
         ATTACHED => {
             let watermarks = Watermarks { fence: Hlc(take!(rest, u64)), watermark: Hlc(take!(rest, u64)) };
             let (digest, length) = (take!(rest, u128), take!(rest, u16));
             BodyRef::Attached { watermarks, digest, write: rest.split_off(..usize::from(length))? }
         }
-        ATTACHED_ACK => BodyRef::AttachedAck { number: take!(rest, u64) },
+        STORED => BodyRef::Stored,
         SAME => BodyRef::Same(Stamp {
             epoch: Epoch(take!(rest, u64)),
             sender: MemberNumber(take!(rest, u32)),

@@ -9,7 +9,7 @@ use super::{
     parts::{Boxed, EncodedRecord, Key, LastRecord, List, Rest, Shared, Stamped},
 };
 use crate::limits::{COUNT_RANGES, POLICY_MESSAGE_BYTES, PUBSUB_BATCH_BYTES, REPAIR_RECORDS, ROUND_STEPS};
-use alloc::{sync::Arc, vec::Vec};
+use alloc::vec::Vec;
 use bytes::Bytes;
 use clockwise_core::{
     base::ids::MemberNumber,
@@ -17,7 +17,7 @@ use clockwise_core::{
     limits::{DELIVERED_WRITES, REPLICAS},
     protocol::message::{
         BatchAnswer, BatchRequest, Body, Delivered, Exchange, Fitness, FitnessReport, KeyList, LayoutMessage,
-        OpId, ReadVerdict, RepairVerdict, RoundStep, SelfReport, Stamp, Terms, Vote, Waits, Watermarks,
+        OpId, ReadVerdict, RepairVerdict, RoundStep, SelfReport, Stamp, Terms, Waits, Watermarks,
         WriteVerdict,
     },
     protocol::request::{Ack, ListScope, NameFilter, Outcome, Request},
@@ -75,18 +75,13 @@ variants! {
             scope: ListScope,
         },
         29 => ListAck { op: OpId, list: Option<KeyList> },
-        30 => Prepare { op: OpId, number: u64, watermarks: Watermarks, key: Key },
-        32 => Vote { op: OpId, number: u64, vote: Vote },
         34 => Overwrite { op: OpId, terms: Terms, change: u128, key: Key, over: EncodedRecord, record: LastRecord },
         36 => Report(report: Boxed<SelfReport>),
         37 => Stopping,
         38 => Drained,
         39 => Unreached(members: List<MemberNumber, { clockwise_core::limits::MEMBERS }>),
         40 => Policy(message: Rest<POLICY_MESSAGE_BYTES>),
-        41 => Attached { op: OpId, watermarks: Watermarks, digest: u128, write: LastRecord },
-        42 => AttachedAck { op: OpId, number: u64 },
-        46 => Decided { number: u64, digest: u128, key: Key },
-        47 => NotHeld { key: Key },
+        41 => Attached { round: u64, watermarks: Watermarks, digest: u128, write: LastRecord },
         48 => PubSub(message: Rest<PUBSUB_BATCH_BYTES>),
         52 => Wake { key: Key },
         53 => Batch { round: u64, request: Boxed<BatchRequest> },
@@ -97,7 +92,6 @@ variants! {
     }
     by hand {
         3 => Read { op, key, digest, durable }: put_read, get_read,
-        31 => Accept { op, watermark, repeats, current, is_compressed, write }: put_accept, get_accept,
     }
 }
 
@@ -108,16 +102,6 @@ variants! {
         2 => Refused,
         3 => Hints(record: LastRecord),
         4 => MaybeFlushed { stamp: Stamp, record: Option<EncodedRecord> },
-    }
-}
-
-variants! {
-    Vote {
-        0 => Promised { record: Stamped<EncodedRecord>, accepted: Option<Shared<Write>> },
-        1 => Accepted,
-        2 => Preempted { number: u64 },
-        3 => Uncovered(record: Stamped<EncodedRecord>),
-        4 => Refused,
     }
 }
 
@@ -179,38 +163,6 @@ fn get_read(reader: &mut Reader) -> Result<Body, Malformed> {
         _ => return Err(Malformed),
     };
     Ok(Body::Read { op, key, digest, durable: flags & 1 != 0 })
-}
-
-/// Writes one byte of flags before the write: bit 0 is `repeats`, bit 1 `current`, and bit 2 `is_compressed`.
-fn put_accept(
-    out: &mut Vec<u8>,
-    op: &OpId,
-    watermark: &Hlc,
-    repeats: &bool,
-    current: &bool,
-    is_compressed: &bool,
-    write: &Arc<Write>,
-) {
-    OpId::put(op, out);
-    Hlc::put(watermark, out);
-    out.push(u8::from(*repeats) | u8::from(*current) << 1 | u8::from(*is_compressed) << 2);
-    Shared::<Write>::put(write, out);
-}
-
-fn get_accept(reader: &mut Reader) -> Result<Body, Malformed> {
-    let (op, watermark, flags) = (OpId::get(reader)?, Hlc::get(reader)?, reader.u8()?);
-    if flags > 7 {
-        return Err(Malformed);
-    }
-    let write = Shared::<Write>::get(reader)?;
-    Ok(Body::Accept {
-        op,
-        watermark,
-        repeats: flags & 1 != 0,
-        current: flags & 2 != 0,
-        is_compressed: flags & 4 != 0,
-        write,
-    })
 }
 
 variants! {

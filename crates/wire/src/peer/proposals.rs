@@ -20,7 +20,7 @@ fields! { Dot { actor: Actor, counter: u64 } }
 fields! { BatchId { dot: Dot, proposer: MemberNumber } }
 fields! { CompressedBatch { outline: Shared<Batch>, deltas: List<u32, BATCH_KEYS> where deltas.is_sorted_by(|a, b| a < b) } }
 fields! { SlotCheck { watermarks: Watermarks, root: u128, undecided: Option<BatchId>, wants_lease: bool } }
-fields! { HeldProposal { dot: Dot, origin: Option<BatchId> } }
+fields! { HeldProposal { dot: Dot, origin: BatchId } }
 fields! { KeysQuestion { purpose: Purpose, watermarks: Watermarks, keys: List<(Key, u128), BATCH_KEYS> } }
 
 fields! {
@@ -39,7 +39,7 @@ variants! {
         0 => Read,
         1 => Prepare { ballot: u64 },
         2 => Settle { ballot: u64 },
-        3 => Fetch { origin: Option<BatchId> },
+        3 => Fetch { origin: BatchId },
         4 => PrepareNext { ballot: u64, predecessor: BatchId },
         5 => ReadBefore { undecided: BatchId },
     }
@@ -70,7 +70,7 @@ variants! {
         3 => Release { origin: BatchId, dot: Dot },
         5 => Reserve { is_active: bool, extended: List<OpId, ALL_OPERATIONS> },
         6 => Offer { question: Option<Shared<KeysQuestion>>, batch: CompressedBatch, reports_check: bool },
-        7 => Decided(origin: BatchId),
+        7 => Decided { origin: BatchId, is_last: bool },
         8 => Check(check: SlotCheck),
     }
 }

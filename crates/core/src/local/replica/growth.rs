@@ -42,13 +42,6 @@ pub(super) fn items_and_bytes(value: &[u8]) -> Option<(u64, u64)> {
 }
 
 impl Growth {
-    /// Of one write over a record.
-    pub(crate) fn of(key: &[u8], record: &Record, payload: &Payload) -> Growth {
-        let mut growth = Growth::default();
-        growth.add(key, record, payload);
-        growth
-    }
-
     /// Of a batch over the records of its keys, which may come in any order.
     pub(crate) fn of_batch<'r>(
         batch: &Batch,
@@ -106,16 +99,6 @@ impl Growth {
     /// An owner gives more of its reserve than a proposer, which cannot know how much the others have left.
     pub(crate) fn is_admitted(self, repeats: bool, cx: &Context<'_>) -> bool {
         (self.shrinks(1) || repeats && self.is_within(0)) && cx.admits_for(SpaceUse::Delete).is_ok()
-    }
-}
-
-/// What the disk space for a change of one key is used for.
-#[inline]
-pub(crate) fn use_of_change(key: &[u8], record: &Record, payload: &Payload) -> SpaceUse {
-    match payload {
-        Payload::Delete => SpaceUse::Delete,
-        Payload::Value { typed: true, .. } if Growth::of(key, record, payload).shrinks(1) => SpaceUse::Shrink,
-        Payload::Value { .. } => SpaceUse::Data,
     }
 }
 

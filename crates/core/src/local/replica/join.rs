@@ -2,7 +2,7 @@
 //!
 //! A write is either already known, refused, or joined as a whole (rule R4). Records are joined under rule R5.
 
-use super::{Context, Current, Growth, KnownFlushes, Offers, decision};
+use super::{Context, Current, KnownFlushes, Offers, decision};
 use crate::{
     base::ids::{Lsn, MemberNumber},
     bug::Bug,
@@ -28,11 +28,8 @@ impl Context<'_> {
         write: &Write,
         current: Current,
     ) {
-        // Space for a decided write was reserved with its proposal.
         let usage = decision::space_use(write);
-        let has_space = self.admits_from_peer(usage)
-            || self.replica.acceptor.open_proposal(&write.key).is_some_and(|it| it.dot == write.dot)
-            || Growth::of(&write.key, &current.record, &write.payload).is_admitted(false, self);
+        let has_space = self.admits_from_peer(usage);
         if terms != Terms::Store
             && let Err(above) = Offers::judge(slot, write, &current.record, self)
         {

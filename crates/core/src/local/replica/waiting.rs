@@ -10,7 +10,7 @@ use crate::{
     bug::Bug,
     limits::{BACKGROUND_LOOKUPS, DEFAULT_TIMEOUT_MS},
     local::config::Durability,
-    protocol::message::{BatchAnswer, Body, OpId, ReadVerdict, RepairVerdict, Vote, WriteVerdict},
+    protocol::message::{BatchAnswer, Body, OpId, ReadVerdict, RepairVerdict, WriteVerdict},
     protocol::task::{BufferTask, HintTask, Step, Task, Waiter},
     records::slot::Slot,
     records::storage::{Found, JobId, LoadError, Lookup, Probe, Refusal, SpaceUse},
@@ -137,9 +137,7 @@ impl LogWaiters {
     #[cold]
     fn drop_late_reads(&mut self, now_ms: u64) {
         let only_reads = |waiter: &Waiter| match waiter {
-            Waiter::OwnRead(..)
-            | Waiter::Answer(.., Body::ReadAck { .. })
-            | Waiter::Vote(.., Vote::Promised { .. }) => true,
+            Waiter::OwnRead(..) | Waiter::Answer(.., Body::ReadAck { .. }) => true,
             Waiter::Batch(.., answer) => {
                 matches!(**answer, BatchAnswer::Report(_) | BatchAnswer::ReportInChain { .. })
             }

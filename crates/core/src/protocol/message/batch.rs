@@ -1,4 +1,4 @@
-//! The messages about batches: proposals for several keys of a slot (rules R49 to R54).
+//! The messages about batches: Paxos proposals for keys of one slot.
 
 use super::{OpId, Stamp, Watermarks};
 use crate::{
@@ -18,6 +18,15 @@ use bytes::Bytes;
 /// Begins a batch with a predecessor. Other batches begin with a member number.
 const CHAINED: u64 = 1 << 32;
 
+/// How many proposal numbers one ballot covers. Small, so that the numbers do not run ahead of the clock.
+pub(crate) const PROPOSALS_PER_BALLOT: u64 = 256;
+
+/// The ballot under which a proposal with this number is made.
+#[inline]
+pub(crate) fn ballot_of(number: u64) -> u64 {
+    number - number % PROPOSALS_PER_BALLOT
+}
+
 /// The *origin* of a batch: its first proposal. The batch keeps it when it is proposed again.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct BatchId {
@@ -27,7 +36,7 @@ pub struct BatchId {
     pub proposer: MemberNumber,
 }
 
-/// One proposal for several keys of a slot.
+/// One proposal for one or more keys of a slot.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Batch {
     /// See [`BatchId`].
@@ -43,6 +52,18 @@ pub struct Batch {
 }
 
 impl Batch {
+    /// The first proposal of a batch that writes one key, and reads no other.
+    pub(crate) fn of_one(proposer: MemberNumber, watermark: Hlc, write: Write) -> Batch {
+        let origin = BatchId { dot: write.dot, proposer };
+        Batch {
+            origin,
+            predecessor: None,
+            watermark,
+            reads: Vec::new(),
+            writes: alloc::vec![Arc::new(write)],
+        }
+    }
+
     /// The dot of its writes, which holds the number of the proposal.
     pub fn dot(&self) -> Dot {
         self.writes[0].dot
@@ -161,7 +182,7 @@ pub enum Purpose {
     /// To get the records before a proposal is dropped. No promise is given.
     Fetch {
         /// The batch whose [`BatchFate`] is wanted.
-        origin: Option<BatchId>,
+        origin: BatchId,
     },
     /// Paxos prepare, for the next batch of a chain (rule R73).
     PrepareNext {
@@ -209,6 +230,14 @@ pub struct KeysQuestion {
     pub watermarks: Watermarks,
     /// Each key with the digest of the proposer's record.
     pub keys: Vec<(Bytes, u128)>,
+}
+
+impl KeysQuestion {
+    /// The prepare of an attached batch of one key, which was computed from a record with this digest.
+    pub(crate) fn of_one(write: &Write, watermarks: Watermarks, digest: u128) -> KeysQuestion {
+        let purpose = Purpose::Prepare { ballot: ballot_of(write.dot.counter) };
+        KeysQuestion { purpose, watermarks, keys: alloc::vec![(write.key.clone(), digest)] }
+    }
 }
 
 /// Asks whether an owner has the proposer's copy of a whole slot (rule R114). The answer is [`BatchAnswer::Compared`].
@@ -277,8 +306,13 @@ pub enum BatchRequest {
         /// An owner that accepts first answers [`BatchAnswer::Checked`].
         reports_check: bool,
     },
-    /// The first proposal of a batch is decided, and a chain may go on from it. Not acknowledged, and valid under any layout.
-    Decided(BatchId),
+    /// The first proposal of a batch is decided. Not acknowledged, and valid under any layout.
+    Decided {
+        /// The batch.
+        origin: BatchId,
+        /// The batch has one key, and no chain follows: the owner drops it as soon as it has entered it (rule R122).
+        is_last: bool,
+    },
     /// See [`SlotCheck`].
     Check(SlotCheck),
 }
@@ -292,7 +326,7 @@ impl BatchRequest {
             BatchRequest::Offer { batch, .. } => Some(&batch.outline),
             BatchRequest::Ask(_)
             | BatchRequest::Check(_)
-            | BatchRequest::Decided(_)
+            | BatchRequest::Decided { .. }
             | BatchRequest::Release { .. }
             | BatchRequest::Reserve { .. } => None,
         }
@@ -302,7 +336,7 @@ impl BatchRequest {
     pub(crate) fn is_answered(&self) -> bool {
         !matches!(
             self,
-            BatchRequest::Decided(_) | BatchRequest::Release { .. } | BatchRequest::Reserve { .. }
+            BatchRequest::Decided { .. } | BatchRequest::Release { .. } | BatchRequest::Reserve { .. }
         )
     }
 
@@ -320,8 +354,8 @@ impl BatchRequest {
 pub struct HeldProposal {
     /// Its dot.
     pub dot: Dot,
-    /// `None` for a proposal of one key.
-    pub origin: Option<BatchId>,
+    /// Its batch.
+    pub origin: BatchId,
 }
 
 /// Whether an owner has been told that a batch is decided.
@@ -348,7 +382,7 @@ pub struct KeysReport {
     pub records: Vec<(Bytes, Bytes)>,
     /// Less than the number of keys if further records would not fit.
     pub covered: u32,
-    /// For [`Purpose::Fetch`] with an origin.
+    /// For [`Purpose::Fetch`].
     pub fate: BatchFate,
 }
 

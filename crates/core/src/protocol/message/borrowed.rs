@@ -1,7 +1,10 @@
 //! The messages of the fast paths, in a form that borrows its bytes. A receiver handles them in
 //! its input buffer, without reference counts. They mean the same as the [`Message`] that they convert to.
 
-use super::{Body, Message, OpId, ReadVerdict, Stamp, Terms, Watermarks, WriteVerdict};
+use super::{
+    BatchAnswer, BatchId, BatchRequest, Body, Message, OpId, ReadVerdict, Stamp, Terms, Watermarks,
+    WriteVerdict,
+};
 use crate::{
     base::ids::Epoch,
     protocol::request::{Ack, Basis, Level, Op, Outcome, Receipt, Request, RmwAnswer},
@@ -23,7 +26,7 @@ pub struct MessageRef<'a> {
     pub time: Hlc,
     /// The slot of the key.
     pub slot: Slot,
-    /// The operation.
+    /// The operation, or the round of a batch.
     pub op: OpId,
     /// The content.
     pub body: BodyRef<'a>,
@@ -70,11 +73,8 @@ pub enum BodyRef<'a> {
         /// The encoded write.
         write: &'a [u8],
     },
-    /// [`Body::AttachedAck`].
-    AttachedAck {
-        /// The number of the proposal.
-        number: u64,
-    },
+    /// A [`Body::BatchAck`] with [`BatchAnswer::Stored`].
+    Stored,
     /// [`ReadVerdict::Same`].
     Same(Stamp),
     /// A [`Body::Forward`] of a plain request or a change.
@@ -122,12 +122,12 @@ pub enum BodyRef<'a> {
         /// The new record up to its value.
         head: &'a [u8],
     },
-    /// [`Body::Decided`]. It has no operation, and [`MessageRef::op`] holds the number of the proposal.
+    /// A [`Body::Batch`] with [`BatchRequest::Decided`].
     Decided {
-        /// The key.
-        key: &'a [u8],
-        /// The digest of a record that holds nothing but the proposal.
-        digest: u128,
+        /// The batch.
+        origin: BatchId,
+        /// No chain follows.
+        is_last: bool,
     },
 }
 
@@ -198,17 +198,22 @@ impl Message {
             Body::Read { op, key, digest: Some(digest), durable } => {
                 (op, BodyRef::Read { key, digest: *digest, durable: *durable })
             }
-            Body::Attached { op, watermarks, digest, write } => {
-                (op, BodyRef::Attached { watermarks: *watermarks, digest: *digest, write })
+            Body::Attached { round, watermarks, digest, write } => {
+                (&OpId(*round), BodyRef::Attached { watermarks: *watermarks, digest: *digest, write })
             }
             Body::DirectRead { op, key, is_whole, durable } => {
                 (op, BodyRef::DirectRead { key, is_whole: *is_whole, durable: *durable })
             }
-            Body::AttachedAck { op, number } => (op, BodyRef::AttachedAck { number: *number }),
-            Body::ReadAck { op, verdict: ReadVerdict::Same { stamp } } => (op, BodyRef::Same(*stamp)),
-            Body::Decided { key, number, digest } => {
-                (&OpId(*number), BodyRef::Decided { key, digest: *digest })
+            Body::BatchAck { round, answer } if matches!(**answer, BatchAnswer::Stored) => {
+                (&OpId(*round), BodyRef::Stored)
             }
+            Body::ReadAck { op, verdict: ReadVerdict::Same { stamp } } => (op, BodyRef::Same(*stamp)),
+            Body::Batch { round, request } => match **request {
+                BatchRequest::Decided { origin, is_last } => {
+                    (&OpId(*round), BodyRef::Decided { origin, is_last })
+                }
+                _ => return None,
+            },
             Body::DirectReadAck { op, watermark, is_whole, record } => {
                 (op, BodyRef::DirectReadAck { watermark: *watermark, is_whole: *is_whole, record })
             }
@@ -261,11 +266,13 @@ impl MessageRef<'_> {
                 Body::ForwardAck { op, outcome: Box::new(self.changed(reply, acks)) }
             }
             BodyRef::Attached { watermarks, digest, write } => {
-                Body::Attached { op, watermarks, digest, write: copy(write) }
+                Body::Attached { round: op.0, watermarks, digest, write: copy(write) }
             }
-            BodyRef::AttachedAck { number } => Body::AttachedAck { op, number },
+            BodyRef::Stored => Body::BatchAck { round: op.0, answer: Box::new(BatchAnswer::Stored) },
             BodyRef::Same(stamp) => Body::ReadAck { op, verdict: ReadVerdict::Same { stamp } },
-            BodyRef::Decided { key, digest } => Body::Decided { key: copy(key), number: op.0, digest },
+            BodyRef::Decided { origin, is_last } => {
+                Body::Batch { round: op.0, request: Box::new(BatchRequest::Decided { origin, is_last }) }
+            }
         };
         Message {
             epoch: self.epoch,
@@ -291,7 +298,7 @@ impl MessageRef<'_> {
             BodyRef::Forward { key, request, .. } => Some((key, !matches!(request, OpRef::Get))),
             BodyRef::Changed { .. } | BodyRef::DirectReadAck { .. } | BodyRef::Written { .. } => None,
             BodyRef::Attached { write, .. } => Some((Write::short_key_of(write)?, true)),
-            BodyRef::AttachedAck { .. } => None,
+            BodyRef::Stored => None,
             BodyRef::Taken { .. } | BodyRef::Accepted | BodyRef::Same(_) | BodyRef::Decided { .. } => None,
         }
     }
@@ -301,11 +308,9 @@ impl MessageRef<'_> {
     pub fn bytes(&self) -> usize {
         match self.body {
             BodyRef::Attached { write, .. } => write.len(),
-            BodyRef::AttachedAck { .. } => 0,
+            BodyRef::Stored | BodyRef::Decided { .. } => 0,
             BodyRef::Overwrite { key, over, record, .. } => key.len() + over.len() + record.len(),
-            BodyRef::Read { key, .. } | BodyRef::DirectRead { key, .. } | BodyRef::Decided { key, .. } => {
-                key.len()
-            }
+            BodyRef::Read { key, .. } | BodyRef::DirectRead { key, .. } => key.len(),
             BodyRef::Forward { key, request, .. } => key.len() + request.bytes().len(),
             BodyRef::Changed { reply: bytes, .. }
             | BodyRef::DirectReadAck { record: bytes, .. }

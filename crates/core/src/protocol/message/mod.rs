@@ -13,7 +13,6 @@ mod keys;
 mod layout_log;
 mod rounds;
 mod verdicts;
-mod vote;
 
 pub use crate::records::list_end::ListEnd;
 pub use anti_entropy::{Exchange, Watermarks};
@@ -21,6 +20,7 @@ pub use batch::{
     Batch, BatchAnswer, BatchFate, BatchId, BatchRequest, CompressedBatch, HeldProposal, KeysQuestion,
     KeysReport, Purpose, SlotCheck, SlotVerdict,
 };
+pub(crate) use batch::{PROPOSALS_PER_BALLOT, ballot_of};
 pub use borrowed::{BodyRef, MessageRef, OpRef};
 pub use fitness::{Fitness, FitnessReport, SelfReport, Waits};
 pub use gossip::{Beat, GossipEntry, GossipMessage, GossipState, MemberLoad, MemberProgress, Suspicion};
@@ -29,7 +29,6 @@ pub use keys::{KeyCursor, KeyList, Listed};
 pub use layout_log::{AcceptedRecord, BallotMessage, BallotStep, LayoutMessage, ProposalNumber};
 pub use rounds::RoundStep;
 pub use verdicts::{ReadVerdict, RepairVerdict, Stamp, StampedRecord, Terms, WriteVerdict};
-pub use vote::Vote;
 
 use crate::{
     base::ids::{Epoch, MemberNumber},
@@ -97,9 +96,7 @@ impl Message {
     #[inline]
     pub fn looks_up(&self) -> Option<(&[u8], bool)> {
         match &self.body {
-            Body::Read { key, .. } | Body::DirectRead { key, .. } | Body::Prepare { key, .. } => {
-                Some((key, false))
-            }
+            Body::Read { key, .. } | Body::DirectRead { key, .. } => Some((key, false)),
             Body::Overwrite { key, .. } => Some((key, true)),
             Body::Attached { write, .. } => Some((Write::short_key_of(write)?, true)),
             Body::Write { write, .. } | Body::SharedWrite { write, .. } | Body::PassedWrite { write, .. } => {
@@ -124,11 +121,7 @@ impl Message {
                 | Body::CountAck { .. }
                 | Body::ListAck { .. }
                 | Body::DeliverAck { .. }
-                | Body::Vote { .. }
-                | Body::AttachedAck { .. }
                 | Body::BatchAck { .. }
-                | Body::Decided { .. }
-                | Body::NotHeld { .. }
                 | Body::Wake { .. }
                 | Body::Pong { .. }
                 | Body::Drained
@@ -380,73 +373,16 @@ pub enum Body {
         /// The keys; `None` if the receiver is overloaded.
         list: Option<KeyList>,
     },
-    /// Paxos prepare: asks for the promise to accept no lower proposal for the key.
-    Prepare {
-        /// The operation.
-        op: OpId,
-        /// The ballot. The proposals under the promise count on from this number.
-        number: u64,
-        /// The proposer's watermarks for the slot.
-        watermarks: Watermarks,
-        /// The key.
-        key: Bytes,
-    },
-    /// Paxos accept: a write that takes effect once a majority has accepted it.
-    Accept {
-        /// The operation.
-        op: OpId,
-        /// The GC watermark under which the write was computed.
-        watermark: Hlc,
-        /// The write only repeats the present plain value. All causal versions stay, also those outside its context.
-        repeats: bool,
-        /// The write was computed from a majority's state that was read after its read-modify-writes arrived. So any unseen plain write
-        /// that wins over this write is concurrent with the read-modify-writes (rule R37).
-        current: bool,
-        /// The write has a delta in place of its value (rule R81).
-        is_compressed: bool,
-        /// The write; holds the key and the number of the proposal.
-        write: Arc<Write>,
-    },
-    /// Paxos prepare and accept in one. The answer is [`Body::AttachedAck`] or a [`Body::Vote`], with the number of the proposal.
+    /// The fast path's form of a [`BatchRequest::Offer`] with a question, for a batch that has one write and reads nothing else.
     Attached {
-        /// The operation.
-        op: OpId,
+        /// The round of the proposer.
+        round: u64,
         /// The proposer's watermarks for the slot.
         watermarks: Watermarks,
-        /// The digest of the record that the proposal was computed from.
+        /// The digest of the record that the write was computed from.
         digest: u128,
         /// The encoded write; holds the key and the number of the proposal, from which the ballot follows.
         write: Bytes,
-    },
-    /// [`Vote::Accepted`] for an attached proposal, in a form that can travel in batches.
-    AttachedAck {
-        /// The operation.
-        op: OpId,
-        /// The number of the proposal.
-        number: u64,
-    },
-    /// An acceptor's answer to prepare or accept.
-    Vote {
-        /// The operation.
-        op: OpId,
-        /// The ballot or proposal number in the request.
-        number: u64,
-        /// The promise, acceptance or refusal.
-        vote: Vote,
-    },
-    /// Paxos commit: the proposal that the receiver has accepted is decided. It is not acknowledged, and valid under any layout.
-    Decided {
-        /// The key.
-        key: Bytes,
-        /// The number of the proposal, under the layout of the message's epoch.
-        number: u64,
-        /// The digest of a record that holds nothing but the proposal, if that has no retry tokens.
-        digest: u128,
-    },
-    /// The answer to [`Body::Decided`] of an owner that lacks the proposal. Valid under any layout.
-    NotHeld {
-        /// The key.
-        key: Bytes,
     },
     /// The key of an [`Op::Await`](crate::protocol::request::Op::Await) of the receiver has a new value. Not acknowledged, and valid under any layout.
     Wake {

@@ -37,20 +37,6 @@ impl Coordinator {
         self.forward_next(op, cx);
     }
 
-    /// Forwards a read-modify-write although this server is its proposer.
-    pub(super) fn forward_past_self(
-        &mut self,
-        origin: Origin,
-        slot: Slot,
-        request: Request,
-        cx: &mut Context<'_>,
-    ) {
-        let mut forward = ForwardOp::new(request, false);
-        forward.refused.push(cx.config.me);
-        let op = self.insert_forward(origin, slot, forward, cx);
-        self.forward_next(op, cx);
-    }
-
     pub(super) fn insert_forward(
         &mut self,
         origin: Origin,
@@ -93,9 +79,11 @@ impl Coordinator {
         };
         // The owners may not reach each other, although this server reaches them.
         let may_coordinate_here = || {
-            let is_fit = is_rmw || request.op == Op::Get;
             let has_asked = matches!(forward.reason, Some(Rejected::NoQuorum { .. }));
-            is_fit && has_asked && !cx.holds(slot) && reaches_majority(slot, Level::MAJORITY, cx).is_ok()
+            request.op == Op::Get
+                && has_asked
+                && !cx.holds(slot)
+                && reaches_majority(slot, Level::MAJORITY, cx).is_ok()
         };
         // A reservation that moves between owners may have made each of them refuse in turn (rule R58).
         let may_have_missed_holder = || {

@@ -153,7 +153,6 @@ impl Coordinator {
         self.coalesced.tick(cx);
         self.pending_relays.tick(cx);
         self.proposer().tick(cx);
-        self.batches().tick(cx);
         for op in self.operations.expired(cx.now.mono_ms) {
             self.timed_out(op, cx);
         }
@@ -165,7 +164,7 @@ impl Coordinator {
         for op in self.waiting_for(peer) {
             self.member_failed(op, peer, cx);
         }
-        self.batches().peer_lost(peer, cx);
+        self.proposer().peer_lost(peer, cx);
         self.pending_relays.relay_lost(peer, cx);
     }
 
@@ -194,7 +193,7 @@ impl Coordinator {
         self.operations.len() > 0
             || self.deferred.waits()
             || !self.pending_relays.is_empty()
-            || self.paxos.has_batches()
+            || self.paxos.has_work()
     }
 
     /// Whether writes wait only for the confirmation of this process by other members.
@@ -214,12 +213,12 @@ impl Coordinator {
 
     /// Numbers about slot checks.
     pub(crate) fn slot_checks(&self) -> SlotCheckStats {
-        self.paxos.slot_checks()
+        self.paxos.checks.stats
     }
 
     /// How many batches this shard has decided as their proposer.
     pub(crate) fn decided_batches(&self) -> u64 {
-        self.paxos.decided_batches()
+        self.paxos.decided
     }
 
     /// Starts a request, defers it, or rejects it before anything is applied.
@@ -294,9 +293,6 @@ impl Coordinator {
 
     /// Ends an operation and sends its outcome. Operations that depend on it end or continue too.
     pub(crate) fn finish(&mut self, op: OpId, outcome: Outcome, cx: &mut Context<'_>) {
-        if matches!(outcome, Outcome::Unknown { .. }) {
-            self.answer_decided(op, cx);
-        }
         let Some(operation) = self.operations.remove(op) else { return };
         if let Outcome::Read(found) = &outcome {
             operation.note_expiry(&found.record, cx);
@@ -305,15 +301,7 @@ impl Coordinator {
             OperationKind::Forward(ref forward) if forward.is_queued => {
                 self.dequeue(&operation.queue(), op, &outcome, cx);
             }
-            OperationKind::Write(write) => {
-                self.write_ended(op, &operation.key, &write, &outcome, cx);
-                if write.decided.is_some() {
-                    self.proposer().ended_before_commit(&operation.key, &write.results, cx);
-                }
-                for (follower, _) in write.results.into_iter().filter(|(follower, _)| *follower != op) {
-                    self.finish(follower, outcome.clone(), cx);
-                }
-            }
+            OperationKind::Write(write) => self.write_ended(op, &operation.key, &write, &outcome, cx),
             OperationKind::List(list) => {
                 self.lists -= 1;
                 self.late_listers.note(&list, cx.now.mono_ms);
@@ -373,7 +361,8 @@ impl Coordinator {
             OperationKind::Fast(_) => unreachable!("`expand_mut` expands it"),
             OperationKind::Forward(_) => self.forward_failed(op, member, cx),
             OperationKind::Direct(_) => self.fall_back(op, Fallback::SlowPath, cx),
-            OperationKind::Rmw(_) => self.vote_lost(op, member, cx),
+            // Rounds wait for members, and their requests do not.
+            OperationKind::Rmw(_) => {}
             OperationKind::Explain(_) => self.explained(op, member, None, Default::default(), cx),
             OperationKind::Count(_) => self.count_failed(op, member, cx),
             OperationKind::List(_) => self.listed(op, member, None, cx),
@@ -396,7 +385,6 @@ impl Coordinator {
         operations.check_invariants();
         self.queues.check_invariants(operations);
         self.lines.check_invariants(operations, offers);
-        self.paxos.check_invariants(operations);
         self.coalesced.check_invariants();
         self.pending_relays.check_invariants();
         let all = operations.ids().into_iter().filter_map(|op| operations.get(op));

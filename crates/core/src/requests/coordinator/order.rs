@@ -52,7 +52,7 @@ impl Coordinator {
             let mut operation = self.operations.remove(op).expect(IN_FLIGHT);
             let OperationKind::Write(write) = operation.kind else { unreachable!("{IN_FLIGHT}") };
             let op = match write.payload {
-                // Only a change writes a typed value, and such a write has results.
+                // Only a change writes a typed value.
                 Payload::Value { bytes, expires_ms, .. } => {
                     Op::Set { basis: write.basis, value: bytes, expires_ms }
                 }

@@ -488,7 +488,7 @@ impl Coordinator {
         cx: &mut Context<'_>,
     ) {
         // A proposer cannot even delete a key before it has the latest record.
-        let proposes = op.is_none() && self.batches().has_queue(slot);
+        let proposes = op.is_none() && self.proposer().has_queue(slot);
         let usage = if proposes { SpaceUse::Shrink } else { cx.use_of_repair(slot, op.is_some()) };
         let result = cx.join_records(slot, key, records, current, usage);
         let Some(op) = op else { return };

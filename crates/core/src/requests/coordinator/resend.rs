@@ -98,8 +98,6 @@ impl Coordinator {
             }
             OperationKind::Forward(forward) if forward.to.is_empty() => return self.forward_next(op, cx),
             OperationKind::Direct(_) => return self.fall_back(op, Fallback::SlowPath, cx),
-            // The refusal does not name its Paxos round, so it counts as a lost vote.
-            OperationKind::Rmw(_) => return self.vote_lost(op, to, cx),
             OperationKind::Explain(explain) if explain.outstanding.contains(&to) => Body::Probe { op, key },
             OperationKind::List(list) => match list.request_for(op, to) {
                 Some(question) => question,
@@ -175,8 +173,7 @@ impl Coordinator {
         let WriteStage::Sent(mut minted) = core::mem::replace(&mut write.stage, WriteStage::Waiting) else {
             unreachable!("the caller has checked the stage")
         };
-        if cx.config.bug.is(Bug::WriteCreatedAgain) && write.results.is_empty() && write.followers.is_empty()
-        {
+        if cx.config.bug.is(Bug::WriteCreatedAgain) && write.followers.is_empty() {
             write.outstanding.clear();
             self.lines.push(&operation.key, op);
             self.requeue(op, Again::Soon, cx);
@@ -194,7 +191,7 @@ impl Coordinator {
     fn restart_rmw(&mut self, op: OpId, cx: &mut Context<'_>) {
         let operation = self.operations.in_flight(op);
         let (began_ms, is_late) = (operation.began_ms, operation.is_late(cx.now.mono_ms));
-        let Some((origin, request)) = self.proposer().layout_changed(op, cx) else { return };
+        let Some((origin, request)) = self.proposer().release_request(op, cx) else { return };
         if is_late {
             return self.answer_origin(origin, Outcome::Rejected(Rejected::Overloaded), cx);
         }
@@ -286,7 +283,6 @@ impl Coordinator {
                     WriteStage::Minting if !crowded => self.forward_parked(op, cx),
                     _ => {}
                 },
-                OperationKind::Rmw(_) if !crowded => _ = self.hedge_delete(op, cx),
                 OperationKind::Read(read) if !read.asked && !crowded => {
                     self.hedged += 1;
                     self.ask_others(op, None, cx);

@@ -1,6 +1,6 @@
 //! Chooses the proposer of a read-modify-write, the owners that vote on it, and the stand-ins that may answer.
 //!
-//! Any server may propose. Two proposers of one key are safe, but preempt each other, so all servers try to choose the same proposer. The
+//! Any owner may propose. Two proposers of one key are safe, but preempt each other, so all servers try to choose the same proposer. The
 //! first choice is the slot's master in the routing map: cluster clients send their requests there.
 
 use crate::{
@@ -14,7 +14,6 @@ use crate::{
     records::slot::Slot,
     records::storage::{Refusal, SpaceUse},
 };
-use bytes::Bytes;
 
 /// Whether all writes of a key go through the queue of its slot: the key is in a namespace (rule R62).
 #[inline]
@@ -73,21 +72,10 @@ pub(super) fn duty_holder(slot: Slot, cx: &Context<'_>) -> Option<MemberNumber> 
     fittest(candidates(slot, cx).filter(|it| cx.is_live(*it)), cx)
 }
 
-/// Whether this owner's state of a slot lets it propose. A change may turn out to need a batch, and the proposer of a batch must vote.
+/// Whether this owner's state of a slot lets it propose. A proposer must be able to vote.
 #[inline]
-pub(super) fn may_propose(request: &Request, slot: Slot, cx: &Context<'_>) -> bool {
-    let may_be_batch =
-        || !matches!(request.op, Op::Delete { .. } | Op::Set { .. }) || is_ordered(&request.key, cx);
-    !(cx.withholds(slot) || cx.acceptor().is_barred(slot) && may_be_batch())
-}
-
-/// Whether this server is the usual proposer of a slot, and another owner proposes in its place.
-#[inline]
-pub(super) fn is_replaced(slot: Slot, cx: &Context<'_>) -> bool {
-    let replaces = |owner| cx.is_live_with_good_clock(owner) && !cx.is_straggler(owner);
-    matches!(verdict(cx.config.me, cx), Fitness::Slow | Fitness::Blocked)
-        && candidates(slot, cx).next() == Some(cx.config.me)
-        && candidates(slot, cx).skip(1).all(replaces)
+pub(super) fn may_propose(slot: Slot, cx: &Context<'_>) -> bool {
+    !cx.withholds(slot) && !cx.acceptor().is_barred(slot)
 }
 
 /// The owner that has a large change for a slot (rule R58). It looks slow, but the small changes of a rival would always overtake it.
@@ -111,15 +99,12 @@ pub(crate) fn proposer(
     refused: &Members,
     cx: &Context<'_>,
 ) -> Option<MemberNumber> {
-    ProposerChoice { request, slot, is_ordered: is_ordered(&request.key, cx), cx }.best(refused)
+    ProposerChoice { slot, is_ordered: is_ordered(&request.key, cx), cx }.best(refused)
 }
 
 /// Whether this server gets the writes of the namespace in a slot.
 pub(super) fn proposes_batches(slot: Slot, cx: &Context<'_>) -> bool {
-    let op = Op::Rmw { change: Bytes::new() };
-    let request = Request { key: Bytes::new(), op, level: Level::MAJORITY, timeout_ms: 0 };
-    ProposerChoice { request: &request, slot, is_ordered: true, cx }.best(&Members::new())
-        == Some(cx.config.me)
+    ProposerChoice { slot, is_ordered: true, cx }.best(&Members::new()) == Some(cx.config.me)
 }
 
 /// How well an owner suits as the proposer. Less is better.
@@ -133,7 +118,6 @@ struct Rank {
 
 /// What the choice of a proposer depends on.
 struct ProposerChoice<'a, 'b> {
-    request: &'a Request,
     slot: Slot,
     is_ordered: bool,
     cx: &'a Context<'b>,
@@ -159,9 +143,9 @@ impl ProposerChoice<'_, '_> {
 
     #[inline(always)]
     fn is_available(&self, owner: MemberNumber) -> bool {
-        let ProposerChoice { request, slot, cx, .. } = *self;
+        let ProposerChoice { slot, cx, .. } = *self;
         match owner == cx.config.me {
-            true => may_propose(request, slot, cx) && cx.config.confirmed,
+            true => may_propose(slot, cx) && cx.config.confirmed,
             false => cx.liveness.is_live(owner),
         }
     }
@@ -170,10 +154,6 @@ impl ProposerChoice<'_, '_> {
     fn rank(&self, owner: MemberNumber) -> Rank {
         let cx = self.cx;
         let mut rank = Rank { is_last_resort: self.is_misplaced(owner), fitness: verdict(owner, cx) };
-        // A sloppy delete may be a plain write. The owner passes it on if it is not.
-        if matches!(rank.fitness, Fitness::Slow | Fitness::Blocked) && self.is_sloppy_del() {
-            rank.fitness = Fitness::Fit;
-        }
         // A member that leaves may be gone before it knows the outcome.
         if self.lags(owner) || cx.layout_record.leaves(owner) || is_full(owner, cx) {
             let least = if is_exhausted(owner, cx) { Fitness::HungDisk } else { Fitness::Behind };
@@ -183,8 +163,8 @@ impl ProposerChoice<'_, '_> {
         rank
     }
 
-    /// Whether a peer's clock is wrong, or a layout change takes the slot from an owner. That one would see no further proposals, which it
-    /// needs to learn an outcome (rule R39).
+    /// Whether a peer's clock is wrong, or a layout change takes the slot from an owner. That one may lose the slot before it knows
+    /// an outcome.
     #[inline(always)]
     fn is_misplaced(&self, owner: MemberNumber) -> bool {
         let (cx, me) = (self.cx, self.cx.config.me);
@@ -192,18 +172,9 @@ impl ProposerChoice<'_, '_> {
             || cx.layout_record.joint_owners(self.slot).is_some_and(|next| !next.contains(&owner))
     }
 
-    fn is_sloppy_del(&self) -> bool {
-        let is_del = matches!(self.request.op, Op::Delete { basis: Basis::Plain });
-        is_del && !self.is_ordered && !self.request.level.strict
-    }
-
     #[inline]
     fn lags(&self, owner: MemberNumber) -> bool {
         let cx = self.cx;
-        if self.is_sloppy_del() {
-            // Servers often disagree on who is slow, and with two proposers a plain delete would count twice.
-            return cx.liveness.is_stalled(owner, cx.now);
-        }
         if cx.is_slow(owner) {
             return true;
         }

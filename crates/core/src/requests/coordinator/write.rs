@@ -4,7 +4,7 @@
 use super::operation::{
     Check, IN_FLIGHT, LocalCopy, Minted, Operation, OperationKind, Origin, WriteOp, WriteStage,
 };
-use super::{Coordinator, enough, paxos::GroupReply, relay::Relays, remaining_ms, take as take_member};
+use super::{Coordinator, enough, relay::Relays, remaining_ms, take as take_member};
 use crate::{
     base::ids::{Lsn, MemberNumber},
     bug::Bug,
@@ -60,13 +60,7 @@ impl Coordinator {
 
     /// A write could not be created, so nothing was applied.
     pub(crate) fn write_rejected(&mut self, op: OpId, reason: Rejected, cx: &mut Context<'_>) {
-        let Some(write) = self.operations.write(op) else { return };
-        let outcome = match write.results.is_empty() {
-            true => Outcome::Rejected(reason),
-            // A write that was decided.
-            false => self.operations.in_flight(op).unknown(0),
-        };
-        self.finish(op, outcome, cx);
+        self.finish(op, Outcome::Rejected(reason), cx);
     }
 
     /// The deadline of a write has passed.
@@ -266,17 +260,13 @@ impl Coordinator {
         write.hint_down_owners(operation.slot, cx);
         self.pending_relays.keep(op, operation.slot, write, cx);
         let minted = Arc::clone(&write.minted().expect("only a write that was sent is acknowledged").write);
-        let (acks, results, existed) = (take(&mut write.acks), take(&mut write.results), write.existed);
+        let (acks, existed) = (take(&mut write.acks), write.existed);
         let answer = WriteAnswer {
             time: minted.time,
             reply: Reply::To(minted),
             existed,
             receipt: operation.receipt(acks),
         };
-        if !results.is_empty() {
-            let read = operation.read_request(operation.level, cx);
-            return self.answer_group(GroupReply { origin: operation.origin, results, answer, read }, cx);
-        }
         self.answer_origin(operation.origin, Outcome::Written(answer), cx);
     }
 

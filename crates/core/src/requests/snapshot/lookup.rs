@@ -166,10 +166,7 @@ impl PinnedState {
     /// A row has the position of its key in the proposal, and the write unless the key is only read.
     fn list_proposals(&self, skipped: usize, rows: &mut RowWriter) {
         let keys = self.proposals.iter().flat_map(|proposal| {
-            let (writes, reads) = match proposal {
-                Unsettled::Batch(batch) => (&batch.writes[..], &batch.reads[..]),
-                Unsettled::One(write) => (core::slice::from_ref(write), &[][..]),
-            };
+            let (writes, reads) = (&proposal.0.writes, &proposal.0.reads);
             let writes = writes.iter().map(|write| (&write.key, Some(write)));
             writes.chain(reads.iter().map(|key| (key, None))).filter(|(key, _)| *key != POLICY).enumerate()
         });

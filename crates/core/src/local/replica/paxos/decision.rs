@@ -1,24 +1,20 @@
-//! Decided writes enter the records, mostly without their value being sent again (rule R44).
+//! Decided writes enter the records, mostly without a lookup.
 //!
 //! At its vote an owner notes whether the proposal replaces its whole record. If the record is still the same at the commit, the new
 //! record follows from the proposal alone. Then the old record is not read again, even if it has left the memory.
 
 use super::proposals::Replaced;
 use crate::{
-    base::ids::{Dot, Lsn, MemberNumber},
-    bug::Bug,
+    base::ids::Lsn,
     limits::{EARLY_OWNERS, RECORD_BYTES},
-    local::replica::{Context, Current, NameIndexes, SlowReason, record::SCRATCH_BYTES, size},
-    protocol::message::{Body, StampedRecord, Terms},
+    local::replica::{Context, NameIndexes, SlowReason, record::SCRATCH_BYTES, size},
     protocol::request::Level,
-    protocol::task::{Members, Task},
     records::storage::{Mutation, Similarity, SpaceUse},
     records::version::{DotSet, Kind, Mark, Payload, Record, RecordHeader, Write},
     records::{slot::Slot, tree::Item},
     time::hlc::Hlc,
 };
-use alloc::{borrow::Cow, sync::Arc, vec};
-use bytes::Bytes;
+use alloc::borrow::Cow;
 use core::ops::Range;
 
 impl Replaced {
@@ -88,156 +84,21 @@ pub(crate) fn may_answer_early(slot: Slot, level: Level, cx: &Context<'_>) -> bo
         && cx.layout_record.next().is_none()
 }
 
-/// The other owners, if it is enough to name a decided write to them. An owner that is down needs a hint with the write.
-pub(crate) fn owners_to_notify(slot: Slot, write: &Write, level: Level, cx: &Context<'_>) -> Option<Members> {
-    let is_usual = may_answer_early(slot, level, cx) && write.epoch == cx.layout.epoch();
-    let others = cx.layout.two_other_owners(slot, cx.config.me)?;
-    (is_usual && others.iter().all(|other| cx.liveness.is_live(*other))).then(|| Members::from(&others))
-}
-
 /// What the disk space for a write is used for.
 pub(crate) fn space_use(write: &Write) -> SpaceUse {
     SpaceUse::of_write(write.has_value()).for_key(&write.key)
 }
 
-/// Tells other owners which proposal is decided, without its value.
-/// `has_voted`: this server has accepted it, so one of the others may not have.
-pub(crate) fn notify_decided(
-    owners: Members,
-    slot: Slot,
-    write: &Write,
-    has_voted: bool,
-    cx: &mut Context<'_>,
-) {
-    let digest = digest_after(slot, write, &seen_after(write), cx);
-    send_decided(owners, slot, write, digest, has_voted, cx);
-}
-
-fn send_decided(
-    owners: Members,
-    slot: Slot,
-    write: &Write,
-    digest: u128,
-    has_voted: bool,
-    cx: &mut Context<'_>,
-) {
-    // A delete cannot be reconstructed from the record, and an owner that rebuilds the slot keeps only writes.
-    let body = match has_voted && !write.has_value() {
-        true => {
-            Body::Write { op: cx.next_delivery_id(), terms: Terms::Store, write: Arc::new(write.clone()) }
-        }
-        false => Body::Decided { key: write.key.clone(), number: write.dot.counter, digest },
-    };
-    cx.send_all(owners, Some(slot), 0, body);
-}
-
-fn digest_after(slot: Slot, write: &Write, seen: &DotSet, cx: &Context<'_>) -> u128 {
-    cx.layout.spec().digest_key.digest_of(slot, &write.key, seen, Some(write.rank()), None)
-}
-
-/// The proposer's fast path of a commit: stores a decided write, and names it to the other owners. Its requests may be answered at
-/// once. `replaced` describes the present record; it is needed only if this server has not accepted the proposal. False: nothing has
-/// changed.
-pub(crate) fn commit_early(
-    slot: Slot,
-    write: &Write,
-    level: Level,
-    replaced: Option<Replaced>,
-    cx: &mut Context<'_>,
-) -> bool {
-    let accepted = cx.replica.acceptor.proposals.get(slot, &write.key);
-    let has_voted = accepted.is_some();
-    let replaced = match accepted {
-        Some(accepted) if accepted.write.dot == write.dot => accepted.replaces,
-        None if replaced.is_some() && cx.admits_for(space_use(write)).is_ok() => replaced,
-        _ => None,
-    };
-    let Some((replaced, owners)) = replaced.zip(owners_to_notify(slot, write, level, cx)) else {
-        return false;
-    };
-    let seen = seen_after(write);
-    let digest = digest_after(slot, write, &seen, cx);
-    let is_stored = store_decided(slot, write, replaced, (&seen, digest), cx);
-    if is_stored {
-        send_decided(owners, slot, write, digest, has_voted, cx);
-    }
-    is_stored
-}
-
-/// Handles [`Body::Decided`].
-pub(crate) fn decided(
-    from: MemberNumber,
-    (slot, key): (Option<Slot>, Bytes),
-    dot: Dot,
-    digest: u128,
-    cx: &mut Context<'_>,
-) {
-    let Some(slot) = slot.filter(|slot| cx.holds(*slot) && Slot::of(&key) == *slot) else { return };
-    if cx.withholds(slot) {
-        // The rebuild buffers the write.
-        ask_for_decided(from, slot, key, cx);
-    } else if !try_fast_decided(slot, &key, dot, digest, cx) {
-        // The proposal may still wait for the disk. The task runs after the vote.
-        cx.look_up(slot, key, Task::TakeDecided(from, dot));
-    }
-}
-
-/// Handles [`Body::NotHeld`].
-pub(crate) fn not_held(from: MemberNumber, (slot, key): (Option<Slot>, Bytes), cx: &mut Context<'_>) {
-    if let Some(slot) = slot.filter(|slot| cx.holds(*slot) && Slot::of(&key) == *slot) {
-        cx.look_up(slot, key, Task::SendLastDecided(from));
-    }
-}
-
-/// An owner's fast path of a commit. `digest`: that of the record which holds only the decided write. False: nothing has changed.
-pub(crate) fn try_fast_decided(slot: Slot, key: &[u8], dot: Dot, digest: u128, cx: &mut Context<'_>) -> bool {
-    let Some(accepted) = cx.replica.acceptor.proposals.get(slot, key) else { return false };
-    let is_named = accepted.write.dot == dot || cx.config.bug.is(Bug::AnyProposalCommitted);
-    if !is_named {
-        return false;
-    }
-    let Some(replaced) = accepted.replaces else { return false };
-    let (write, meta) = (Arc::clone(&accepted.write), cx.stored_meta(slot));
-    // Rule R4.
-    write.time > meta.fence.max(meta.watermark)
-        && store_decided(slot, &write, replaced, (&seen_after(&write), digest), cx)
-}
-
-/// Stores a decided write in place of a record, and drops the proposal of its key. False: nothing has changed.
-fn store_decided(
-    slot: Slot,
-    write: &Write,
-    replaced: Replaced,
-    after: (&DotSet, u128),
-    cx: &mut Context<'_>,
-) -> bool {
-    let is_stored = replace_record(slot, write, replaced, after, cx).is_some();
-    if is_stored {
-        cx.drop_decided(slot, &write.key);
-        cx.resume_reads(slot, &write.key);
-    }
-    is_stored
-}
-
 /// The fast path of a commit for one write of a batch that is above the write fence. Returns the log position. `None`: nothing has changed.
+#[inline]
 pub(super) fn enter_write(
     slot: Slot,
     write: &Write,
     replaced: Replaced,
     cx: &mut Context<'_>,
 ) -> Option<Lsn> {
-    let seen = seen_after(write);
-    replace_record(slot, write, replaced, (&seen, digest_after(slot, write, &seen, cx)), cx)
-}
-
-#[inline(always)]
-fn replace_record(
-    slot: Slot,
-    write: &Write,
-    replaced: Replaced,
-    (seen, digest): (&DotSet, u128),
-    cx: &mut Context<'_>,
-) -> Option<Lsn> {
+    let seen = &seen_after(write);
+    let digest = cx.layout.spec().digest_key.digest_of(slot, &write.key, seen, Some(write.rank()), None);
     let key = &write.key;
     // A task that waits for the disk must not find a record that is older than this write.
     if cx.withholds(slot) || cx.is_parked(slot, key) {
@@ -313,53 +174,6 @@ fn resized(
     };
     NameIndexes::record_changed(slot, key, || Cow::Owned(write.delta()), cx);
     Ok(size::changed(slot, key, (old, size::of_entry(key, new.as_ref())), cx))
-}
-
-/// An owner's slow path of a commit: joins the proposal with this dot into the record, or asks the proposer for the write.
-pub(crate) fn take_decided(
-    from: MemberNumber,
-    (slot, key): (Slot, Bytes),
-    dot: Dot,
-    current: Current,
-    cx: &mut Context<'_>,
-) {
-    let accepted = cx.replica.acceptor.proposals.get(slot, &key);
-    match accepted.map(|accepted| Arc::clone(&accepted.write)).filter(|write| write.dot == dot) {
-        // Space was reserved with the proposal. If the write is refused, the proposal stays, and is decided again (rule R33).
-        Some(write) => _ = cx.take(slot, &write, current, true),
-        None => ask_for_decided(from, slot, key, cx),
-    }
-}
-
-/// Tells a proposer that this server cannot commit the proposal that the proposer has named.
-fn ask_for_decided(proposer: MemberNumber, slot: Slot, key: Bytes, cx: &mut Context<'_>) {
-    if !cx.config.bug.is(Bug::MissingProposalIgnored) {
-        cx.send(proposer, Some(slot), 0, Body::NotHeld { key });
-    }
-}
-
-/// Sends the last decided write of a key to an owner that does not hold its proposal. No answer is awaited.
-pub(crate) fn send_last_decided(
-    to: MemberNumber,
-    slot: Slot,
-    key: Bytes,
-    current: Current,
-    cx: &mut Context<'_>,
-) {
-    let body = match last_decided_write(&key, &current.record, cx) {
-        Some(write) => Body::Write { op: cx.next_delivery_id(), terms: Terms::Store, write: Arc::new(write) },
-        None if current.record.is_empty() => return,
-        None => {
-            let record = StampedRecord { stamp: cx.stamp(slot), record: current.encoded };
-            Body::Repair { op: None, key, records: vec![record] }
-        }
-    };
-    cx.send(to, Some(slot), 0, body);
-}
-
-/// The last decided write of a record, as it was proposed. `None`: it was a delete, or its version is gone.
-fn last_decided_write(key: &Bytes, record: &Record, cx: &Context<'_>) -> Option<Write> {
-    Write::again(key, record, record.version(record.last_decided()?)?, cx.layout.epoch())
 }
 
 /// Whether a stored record holds nothing but this write.

@@ -1,26 +1,13 @@
-//! The Paxos acceptor: an owner's promises and votes on read-modify-writes (rules R30 to R33).
+//! The Paxos acceptor: an owner's promises, and the batches that it has accepted.
 //!
-//! A proposal that this owner has accepted is not in its record: nobody reads it, and no repair spreads it. It enters the record when a
+//! A batch that this owner has accepted is not in its records: nobody reads it, and no repair spreads it. It enters the records when a
 //! majority has accepted it. Until then it is stored beside the hints of the slot, because like a hint it is a write that this server may
 //! still spread.
 //!
 //! [`Acceptor`] is the state. Only this module reads or changes its fields.
-//!
-//! | file | owns |
-//! |---|---|
-//! | `promises`, `proposals` | the two tables |
-//! | `votes` | the answers to a prepare and an accept of one key |
-//! | `attached` | the answer to a prepare that carries its proposal |
-//! | `decision` | how a decided write enters the record |
-//! | `recovery` | proposals after a restart, under a new layout, and without their proposer |
-//! | `grace` | how long a recovery waits for the rounds of a long value |
-//! | `leases` | the leases for local reads, and the proposers that their grants keep out |
-//! | `batch` | proposals for several keys |
 
-mod attached;
 pub(crate) mod batch;
 pub(crate) mod decision;
-pub(crate) mod grace;
 mod leases;
 mod promises;
 mod proposals;
@@ -32,7 +19,6 @@ pub use leases::NamespaceReadStats;
 pub(crate) use proposals::Replaced;
 
 use crate::{
-    limits::RMW_TRIES,
     protocol::message::Batch,
     records::{slot::Slot, version::Write},
     time::hlc::Hlc,
@@ -42,14 +28,6 @@ use batch::Unsettled;
 use bytes::Bytes;
 use promises::Promises;
 use proposals::{Accepted, Proposals};
-
-/// First byte of a stored proposal. Hints begin with another one.
-const FORMAT: u8 = 2;
-
-/// How many proposal numbers one promise covers. Small, so that the numbers do not run ahead of the clock.
-pub(crate) const PROPOSALS_PER_PROMISE: u64 = 256;
-
-const _: () = assert!((RMW_TRIES as u64) < PROPOSALS_PER_PROMISE);
 
 /// The acceptor's state in one shard.
 #[derive(Debug, Default)]
@@ -70,10 +48,9 @@ impl Acceptor {
         Acceptor { promises: Promises::above(clock_floor.0), ..Acceptor::default() }
     }
 
-    /// The number of accepted proposals whose decision is not in the records yet. A batch counts until it is dropped.
+    /// The number of accepted batches.
     pub(crate) fn proposals(&self) -> usize {
-        self.proposals.iter().filter(|(_, it)| !it.is_learned && it.batch.is_none()).count()
-            + self.batches.len()
+        self.batches.len()
     }
 
     /// The accepted proposal for a key, unless its decision is in the record.
@@ -153,10 +130,12 @@ impl Acceptor {
 
     /// All proposals that this server holds in a cell.
     pub(crate) fn proposals_of_cell(&self, cell: u16) -> Vec<Unsettled> {
-        let single = self.proposals.iter().filter(|(_, accepted)| accepted.batch.is_none());
-        let single = single.map(|(slot, accepted)| (slot, Unsettled::One(Arc::clone(&accepted.write))));
-        let all = single.chain(self.batches.held.all());
-        all.filter(|(slot, _)| slot.cell() == cell).map(|(_, proposal)| proposal).collect()
+        self.batches
+            .held
+            .all()
+            .filter(|(slot, _)| slot.cell() == cell)
+            .map(|(_, proposal)| proposal)
+            .collect()
     }
 
     /// The decided batches that this server keeps as predecessors in a cell.
@@ -177,7 +156,7 @@ impl Acceptor {
     /// The batch that holds a key, unless all its writes are in the records, and when it was accepted, in monotonic milliseconds.
     pub(super) fn unentered_batch(&self, slot: Slot, key: &[u8]) -> Option<(&Batch, u64)> {
         let accepted = self.proposals.get(slot, key)?;
-        Some((self.batches.held.unentered(slot, *accepted.batch.as_deref()?)?, accepted.accepted_ms))
+        Some((self.batches.held.unentered(slot, accepted.origin)?, accepted.accepted_ms))
     }
 
     #[inline]

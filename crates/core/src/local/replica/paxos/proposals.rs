@@ -1,17 +1,16 @@
-//! The accepted proposals of a shard in memory (rule R33).
+//! The keys of the accepted batches of a shard (rule R33).
 //!
 //! Every write and most reads ask whether their key has a proposal. Few slots have one at any time, so one number for each slot mostly
 //! answers that.
 
-use super::grace::Grace;
 use crate::{
     base::{ids::Lsn, prefetch::prefetch},
-    limits::{SETTLE_AWAITED_MS, SLOTS},
+    limits::SLOTS,
     protocol::message::{BatchId, HeldProposal},
     records::version::{Mark, Write},
     records::{slot::Slot, tree::Item},
 };
-use alloc::{boxed::Box, sync::Arc, vec::Vec};
+use alloc::{sync::Arc, vec::Vec};
 use smallvec::SmallVec;
 
 /// The storage key of a proposal.
@@ -37,18 +36,7 @@ pub(crate) struct Replaced {
     pub(super) bytes: i64,
 }
 
-/// How this server can withdraw an accepted proposal.
-#[derive(Debug)]
-pub(super) enum Withdrawal {
-    /// Another server has made the proposal, or a promise may have reported it.
-    Impossible,
-    /// The key had no proposal before.
-    Remove,
-    /// The proposal has replaced this one.
-    Restore(Box<Accepted>),
-}
-
-/// An accepted proposal.
+/// One key of an accepted batch.
 #[derive(Debug)]
 pub(super) struct Accepted {
     pub(super) write: Arc<Write>,
@@ -57,24 +45,16 @@ pub(super) struct Accepted {
     pub(super) value_offset: Option<u32>,
     pub(super) lsn: Lsn,
     pub(super) accepted_ms: u64,
-    /// When the proposal was accepted, or when this server last started its recovery. For a long value also the last promise.
-    pub(super) since_ms: u64,
-    pub(super) grace: Grace,
-    /// The record includes the decision, and lacks only the proposal's retry tokens.
+    /// The record includes the decision, or the key is only read.
     pub(super) is_learned: bool,
     /// The key may have been decided under an earlier layout, with only the acceptors knowing the decision.
     pub(super) may_predate_layout: bool,
     /// The proposal was computed from a proposal that the record does not have, and whose requests may have been answered.
     pub(super) adopts: bool,
-    /// This process has made the proposal.
-    pub(super) is_own: bool,
-    /// Since the vote, the record has got a mark with which the proposal [ties](Accepted::ties_with).
-    pub(super) is_tied: bool,
-    pub(super) withdrawal: Withdrawal,
     /// `Some` if the write replaces the whole record, and the record has not changed since the vote.
     pub(super) replaces: Option<Replaced>,
-    /// `Some` if the entry stands for one key of a batch. Then only the whole batch is dropped.
-    pub(super) batch: Option<Arc<BatchId>>,
+    /// The batch. It is only dropped as a whole.
+    pub(super) origin: BatchId,
 }
 
 impl Accepted {
@@ -88,28 +68,29 @@ impl Accepted {
 
     /// The proposal as a report names it.
     pub(super) fn proposal(&self) -> HeldProposal {
-        HeldProposal { dot: self.write.dot, origin: self.batch.as_deref().copied() }
+        HeldProposal { dot: self.write.dot, origin: self.origin }
     }
 
     /// A proposal of which nothing else is known, as after a restart.
     #[inline]
-    pub(super) fn new(write: Arc<Write>, name: StoredName, lsn: Lsn, now_ms: u64) -> Accepted {
+    pub(super) fn new(
+        write: Arc<Write>,
+        origin: BatchId,
+        name: StoredName,
+        lsn: Lsn,
+        now_ms: u64,
+    ) -> Accepted {
         Accepted {
             write,
             name,
             value_offset: Some(0),
             lsn,
             accepted_ms: now_ms,
-            since_ms: now_ms,
-            grace: Grace::NONE,
             is_learned: false,
             may_predate_layout: true,
             adopts: true,
-            is_own: false,
-            is_tied: false,
-            withdrawal: Withdrawal::Impossible,
             replaces: None,
-            batch: None,
+            origin,
         }
     }
 }
@@ -126,8 +107,6 @@ pub(super) struct Proposals {
     len: usize,
     /// How many entries belong to large batches, which have a limit of their own.
     pub(super) of_large: usize,
-    /// See [`Proposals::singles_to_check`]. Monotonic milliseconds.
-    checked_ms: u64,
 }
 
 impl Proposals {
@@ -231,16 +210,6 @@ impl Proposals {
         self.len += list.len();
     }
 
-    #[inline]
-    pub(super) fn remove(&mut self, slot: Slot, key: &[u8]) -> Option<Accepted> {
-        let place = self.place(slot)?;
-        let list = &mut self.lists[place].1;
-        let accepted = list.remove(search(list, key).ok()?);
-        self.len -= 1;
-        self.drop_if_empty(slot, place);
-        Some(accepted)
-    }
-
     /// Removes the proposals of a slot that `is_removed` selects.
     pub(super) fn remove_where(&mut self, slot: Slot, is_removed: impl Fn(&Accepted) -> bool) {
         let Some(place) = self.place(slot) else { return };
@@ -270,13 +239,6 @@ impl Proposals {
     /// Like [`Proposals::iter`], to change anything but their keys.
     pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (Slot, &mut Accepted)> {
         self.lists.iter_mut().flat_map(|(slot, list)| list.iter_mut().map(|accepted| (*slot, accepted)))
-    }
-
-    /// The single-key proposals that this tick checks. While a large batch is held, most ticks check none, because the search takes long.
-    pub(super) fn singles_to_check(&mut self, now_ms: u64) -> impl Iterator<Item = (Slot, &mut Accepted)> {
-        let is_due = self.of_large == 0 || self.checked_ms + SETTLE_AWAITED_MS <= now_ms;
-        self.checked_ms = if is_due { now_ms } else { self.checked_ms };
-        self.iter_mut().take_while(move |_| is_due).filter(|(_, it)| it.batch.is_none())
     }
 
     pub(super) fn check_invariants(&self) {

@@ -13,9 +13,6 @@ use bytes::Bytes;
 
 const FORMAT: u8 = 1;
 
-/// In an attached proposal, this byte precedes a [compressed](Write::compressed) write.
-const COMPRESSED: u8 = 0xde;
-
 const REGISTER: u8 = 1;
 const EXPIRES: u8 = 1 << 1;
 const DELETE: u8 = 1 << 2;
@@ -53,24 +50,9 @@ impl Write {
         }
     }
 
-    /// Appends a compressed write as an attached proposal.
-    pub(crate) fn encode_compressed(&self, out: &mut Vec<u8>) {
-        out.push(COMPRESSED);
-        self.encode(out);
-    }
-
-    /// Whether an attached proposal has a delta in place of its value.
-    #[inline]
-    pub fn is_compressed(encoded: &[u8]) -> bool {
-        encoded.first() == Some(&COMPRESSED)
-    }
-
-    /// The attached proposal that consists of exactly these bytes. It may be compressed.
+    /// The attached proposal that consists of exactly these bytes.
     pub(crate) fn from_encoded(encoded: &Bytes) -> Option<Write> {
         let mut reader = Reader::new(encoded.clone());
-        if Write::is_compressed(encoded) {
-            reader.u8().ok()?;
-        }
         let write = Write::decode(&mut reader).ok()?;
         (reader.remaining() == 0).then_some(write)
     }

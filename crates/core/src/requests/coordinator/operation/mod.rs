@@ -8,13 +8,7 @@ mod table;
 
 pub(crate) use table::Operations;
 
-use super::{
-    deadline_ms,
-    list::ListOp,
-    relay::Relays,
-    remaining_ms,
-    rmw::{Results, RmwOp},
-};
+use super::{deadline_ms, list::ListOp, relay::Relays, remaining_ms, rmw::RmwOp};
 use crate::{
     base::ids::{Epoch, Lsn, MemberNumber},
     limits::{ANSWER_MS, LAST_START_MS},
@@ -46,7 +40,7 @@ pub(crate) enum Origin {
     Peer(MemberNumber, OpId, Slot),
     /// The read phase of a plain write of this shard.
     ReadPhase(OpId),
-    /// A Paxos round that completes an abandoned proposal, a decided write whose clients were already answered, or a read that only repairs.
+    /// A request of a background task.
     NoClient,
     /// A coalesced read, with the id of its hot key.
     Coalesced(u64),
@@ -212,7 +206,7 @@ impl Operation {
             OperationKind::Forward(forward) => forward.to.contains(&member),
             OperationKind::Fast(_) => unreachable!("`expand_mut` expands it"),
             OperationKind::Direct(read) => read.waits_for(member),
-            OperationKind::Rmw(rmw) => rmw.waits_for(member),
+            OperationKind::Rmw(_) => false,
             OperationKind::Explain(explain) => explain.outstanding.contains(&member),
             OperationKind::Count(count) => count.outstanding.contains(&member),
             OperationKind::List(list) => list.waits_for(member),
@@ -248,14 +242,6 @@ pub(crate) struct WriteOp {
     pub(crate) hedged: bool,
     /// The earlier writes that this one [has replaced](WriteStage::Replaced), in order.
     pub(crate) followers: Vec<OpId>,
-    /// For a decided write: the owners that accepted the proposal.
-    pub(crate) first_acks: Acks,
-    /// The write was decided, and is not in this server's record yet.
-    pub(crate) decided: Option<Arc<Write>>,
-    /// An owner may have missed the proposal of a decided write, so the commit cannot just name it.
-    pub(crate) is_missed: bool,
-    /// For a decided write: its read-modify-writes with their results. The first entry is this operation.
-    pub(crate) results: Results,
 }
 
 /// How far a write has come. The first three stages are those of a write in the line of its key, of which nothing exists yet.
@@ -322,7 +308,6 @@ impl WriteOp {
     /// Whether the write is in the line of its key.
     pub(super) fn is_in_line(&self) -> bool {
         matches!(self.stage, WriteStage::Waiting | WriteStage::Reading | WriteStage::Minting)
-            && self.results.is_empty()
     }
 
     /// A write that is not created yet.
@@ -338,14 +323,10 @@ impl WriteOp {
             offered_to: Members::new(),
             relays: Relays::default(),
             sent_ms: 0,
-            first_acks: SmallVec::new(),
             hinted: SmallVec::new(),
             refused_stand_ins: Members::new(),
             hedged: false,
             followers: Vec::new(),
-            decided: None,
-            is_missed: false,
-            results: Vec::new(),
         }
     }
 }

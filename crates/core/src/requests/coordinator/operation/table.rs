@@ -59,11 +59,6 @@ impl Operations {
         self.len() < self.capacity * (ALL_OPERATIONS / OPERATIONS)
     }
 
-    /// Whether there is capacity for an operation that other operations wait for. Such operations have a higher limit.
-    pub(crate) fn has_extra_capacity(&self) -> bool {
-        self.len() < self.capacity * (ALL_OPERATIONS / OPERATIONS) + self.capacity / 2
-    }
-
     /// Whether half of the capacity is in use. Then optional work is skipped.
     pub(crate) fn is_crowded(&self) -> bool {
         self.len() >= self.capacity / 2
@@ -182,7 +177,7 @@ impl Operations {
         });
         all.take(local).filter_map(move |(id, operation)| {
             let writes = match &operation.kind {
-                OperationKind::Write(write) => write.results.is_empty(),
+                OperationKind::Write(_) => true,
                 OperationKind::Fast(fast) => fast.is_write(),
                 _ => false,
             };

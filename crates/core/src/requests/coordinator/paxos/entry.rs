@@ -1,40 +1,29 @@
 //! Where a read-modify-write enters and leaves the proposer: routing, and requests that become a plain write or a read.
 
-use super::{
-    Proposer,
-    batch::{BatchProposer, PageSweep},
-};
+use super::{Proposer, batch::PageSweep};
 use crate::{
-    base::ids::MemberNumber,
+    bug::Bug,
     changes::{change::READ_ONLY, pages::swept},
-    local::replica::{Context, Current, Leases},
-    protocol::message::{OpId, Vote},
+    local::replica::{Context, Leases},
+    protocol::message::OpId,
     protocol::request::{AttemptKind, Basis, Level, Op, Outcome, Rejected, Request},
-    protocol::task::Members,
+    protocol::task::{Members, Task},
     records::slot::Slot,
-    records::storage::{LoadError, SpaceUse},
-    records::version::{Entry, Payload},
+    records::version::{Entry, Record, Write},
     requests::coordinator::{
         Coordinator,
         failover::responsive_proposer,
-        mint::residue,
-        operation::{OperationKind, Origin, WriteOp},
-        rmw::{Phase, request::RmwRequest},
-        roles::{self, candidates, proposer, reaches_majority},
+        operation::{IN_FLIGHT, Operation, OperationKind, Origin},
+        remaining_ms,
+        rmw::{RmwOp, request::RmwRequest},
+        roles::{self, is_ordered, proposer, reaches_majority},
     },
 };
-use alloc::boxed::Box;
-use bytes::Bytes;
 
 impl Coordinator {
     /// The Paxos proposer of this shard.
     pub(crate) fn proposer(&mut self) -> Proposer<'_> {
-        Proposer { paxos: &mut self.paxos, operations: &mut self.operations, deferred: &self.deferred }
-    }
-
-    /// The proposer of batches of this shard.
-    pub(crate) fn batches(&mut self) -> BatchProposer<'_> {
-        BatchProposer { paxos: &mut self.paxos, operations: &mut self.operations }
+        Proposer { paxos: &mut self.paxos, operations: &mut self.operations }
     }
 
     /// Starts a client's request for a key of a namespace, which needs a majority of the owners whatever its level is (rule R62).
@@ -94,16 +83,10 @@ impl Coordinator {
             }
             return;
         }
-        // A recovery is no rival: the large change may wait for it, and its proposer may not hold the open proposal.
-        // Nor is a request that queues behind this server's own large change. The other owners may know only that reservation.
-        let is_rival = origin != Origin::NoClient
-            && roles::reserved_for(slot, cx).is_some_and(|holder| holder != cx.config.me)
-            && !(roles::is_ordered(&request.key, cx) && self.paxos.batches.has_large_change(slot));
-        // The recovery of one key needs no batch, so an owner that may not vote can still get rid of its open proposal.
-        let is_recovery = origin == Origin::NoClient && !roles::is_ordered(&request.key, cx);
-        let may_propose =
-            if is_recovery { !cx.withholds(slot) } else { roles::may_propose(&request, slot, cx) };
-        if is_rival || !cx.owns(slot) || !may_propose {
+        // A request that queues behind this server's own large change is no rival. The other owners may know only that reservation.
+        let is_rival = roles::reserved_for(slot, cx).is_some_and(|holder| holder != cx.config.me)
+            && !self.paxos.has_large_change(slot);
+        if is_rival || !cx.owns(slot) || !roles::may_propose(slot, cx) {
             return self.answer_origin(origin, Outcome::Rejected(Rejected::NotReady), cx);
         }
         self.propose_here(origin, slot, request, cx);
@@ -116,7 +99,7 @@ impl Coordinator {
         self.forward(origin, slot, request, cx);
     }
 
-    /// Begins a request with this server as its proposer, which need not be an owner.
+    /// Begins a request with this owner as its proposer.
     pub(crate) fn propose_here(
         &mut self,
         origin: Origin,
@@ -131,7 +114,6 @@ impl Coordinator {
                 *change = inner;
             }
         }
-        let level = roles::level(request.level, slot, cx);
         let rmw = match request.op {
             Op::Set { basis: Basis::Plain, value, expires_ms } => {
                 RmwRequest::Put(Some(Entry::string(value, expires_ms)))
@@ -139,20 +121,10 @@ impl Coordinator {
             Op::Delete { basis: Basis::Plain } if roles::is_ordered(&request.key, cx) => {
                 RmwRequest::Put(None)
             }
-            Op::Delete { basis: Basis::Plain } => {
-                // A decided delete ranks among plain writes by this time, so no other owner may use it (rule R45).
-                let at = residue(slot, cx).round_up(cx.clock.read(cx.now));
-                cx.clock.observe(at, cx.now);
-                RmwRequest::Delete { at, strict: request.level.strict }
-            }
-            Op::Rmw { change }
-                if change.is_empty() && origin != Origin::NoClient && roles::is_ordered(&request.key, cx) =>
-            {
-                RmwRequest::Expire
-            }
+            Op::Delete { basis: Basis::Plain } => RmwRequest::Delete,
             Op::Sweep { pages } => {
                 if let Some(pages) = swept(slot, &request.key, &pages) {
-                    PageSweep::delete((origin, request.timeout_ms), slot, pages, &mut self.batches(), cx);
+                    PageSweep::delete((origin, request.timeout_ms), slot, pages, &mut self.proposer(), cx);
                 } else {
                     self.answer_origin(origin, Outcome::Rejected(Rejected::BadRequest), cx);
                 }
@@ -160,102 +132,121 @@ impl Coordinator {
             }
             op => RmwRequest::of(op).expect("only read-modify-writes have a proposer"),
         };
-        // A sloppy delete may need no majority. That depends on the record, which is not loaded yet.
-        if !matches!(rmw, RmwRequest::Delete { strict: false, .. })
-            && let Err(reason) = reaches_majority(slot, level, cx)
-        {
+        let (at, level) = ((slot, request.key), roles::level(request.level, slot, cx));
+        let may_be_plain = matches!(rmw, RmwRequest::Delete) && !request.level.strict;
+        let majority = reaches_majority(slot, level, cx);
+        if let (Err(reason), false) = (majority, may_be_plain) {
             return self.answer_origin(origin, Outcome::Rejected(reason), cx);
         }
-        self.proposer().begin(origin, (slot, request.key), (rmw, request.level), request.timeout_ms, cx);
-    }
-
-    /// Completes an accepted proposal whose proposer is gone, with a Paxos round that changes nothing.
-    pub(crate) fn recover(&mut self, slot: Slot, key: Bytes, cx: &mut Context<'_>) {
-        // This runs even if the operation table is full, because requests may wait for the proposal. Their number bounds recoveries.
-        if !self.proposer().is_in_progress(&key) && cx.owns(slot) && self.operations.has_extra_capacity() {
-            let op = Op::Rmw { change: Bytes::new() };
-            let timeout_ms = cx.acceptor().recovery_ms(slot, &key);
-            let request = Request { key, op, level: Level::MAJORITY, timeout_ms };
-            self.begin_rmw(Origin::NoClient, slot, request, cx);
+        let kind = OperationKind::Rmw(RmwOp::new(rmw, request.level));
+        let op = self.operations.insert(Operation::new(origin, at, level, request.timeout_ms, kind, cx));
+        match majority {
+            Ok(()) => self.proposer().begin(op, cx),
+            Err(_) => cx.look_up(slot, self.operations.in_flight(op).key.clone(), Task::DeletePlainly(op)),
         }
     }
 
-    /// An acceptor has answered, or certainly has not received the message, which counts as [`Vote::Refused`].
-    pub(crate) fn voted(
-        &mut self,
-        op: OpId,
-        from: MemberNumber,
-        number: u64,
-        vote: Vote,
-        cx: &mut Context<'_>,
-    ) {
-        if let Some(results) = self.proposer().voted(op, from, number, vote, cx) {
-            self.answer_unchanged(results, cx);
-        }
-    }
-
-    /// An acceptor may have received the message of the current round, but no answer will come.
-    pub(crate) fn vote_lost(&mut self, op: OpId, from: MemberNumber, cx: &mut Context<'_>) {
-        if let Some(results) = self.proposer().round_answered(op, from, None, cx) {
-            self.answer_unchanged(results, cx);
-        }
-    }
-
-    /// This server's record was looked up for the first request of a key.
-    pub(crate) fn rmw_record_loaded(
-        &mut self,
-        op: OpId,
-        slot: Slot,
-        key: &Bytes,
-        current: Result<Current, LoadError>,
-        cx: &mut Context<'_>,
-    ) {
-        // A straggler would lose every round against the owner that proposes in its place.
-        let is_decided = |it: &Current| it.record.mark.is_some_and(|(_, dot)| dot.actor.decides());
-        if roles::is_replaced(slot, cx)
-            && (current.as_ref().is_ok_and(is_decided) || cx.acceptor().open_proposal(key).is_some())
-            && self.hedge_delete(op, cx)
-        {
-            return;
-        }
-        if self.proposer().skip_prepare(op, slot, key, current, cx).is_some() {
-            self.delete_plainly(op, slot, key, cx);
-        }
-    }
-
-    /// Turns a delete into a plain write at the level of its client.
-    fn delete_plainly(&mut self, op: OpId, slot: Slot, key: &Bytes, cx: &mut Context<'_>) {
-        self.paxos.dequeue(key, op);
-        let operation = self.operations.in_flight(op);
-        let level = operation.kind.rmw().client_level;
-        match self.stand_ins.required_to_write(level, slot, SpaceUse::Delete, cx) {
-            Err(reason) => self.finish(op, Outcome::Rejected(reason), cx),
-            Ok(required) => {
-                operation.level = level;
-                operation.required = required;
-                operation.kind = OperationKind::Write(Box::new(WriteOp::new(Basis::Plain, Payload::Delete)));
-                self.lines.push(key, op);
-                self.advance_line(key, cx);
+    /// A sloppy delete has no majority. It becomes a plain write, unless a read-modify-write has made the value: the hints of that write
+    /// could delete a lock that somebody takes later (rules R38 and R77).
+    pub(crate) fn delete_plainly(&mut self, op: OpId, record: &Record, cx: &mut Context<'_>) {
+        let Some(operation) = self.operations.get(op) else { return };
+        let is_plain = |record: &Record| {
+            let mut live = record.live(cx.now.wall_ms).peekable();
+            live.peek().is_some()
+                && live.all(|it| !record.origin(it).dot.actor.decides() || record.is_set_blindly(it))
+        };
+        // The seal of a read stays open if the majority is lost just then.
+        let is_harmless = |proposal: &Write| is_plain(&proposal.delta());
+        let may_delete =
+            is_plain(record) && cx.acceptor().open_proposal(&operation.key).is_none_or(is_harmless);
+        match reaches_majority(operation.slot, operation.level, cx) {
+            Ok(()) => self.proposer().begin(op, cx),
+            Err(_) if may_delete || cx.config.bug.is(Bug::DecidedValueDeletedPlainly) => {
+                let (origin, request) = self.proposer().withdraw(op, cx);
+                self.begin_write(origin, request.slot(), request, cx);
             }
+            Err(reason) => self.finish(op, Outcome::Rejected(reason), cx),
         }
-        self.proposer().begin_next(key, cx);
     }
 
-    /// Hedges a delete for which this server is too slow: the next owner gets the delete, and does not hedge it again. False: the
-    /// operation stays here.
-    pub(crate) fn hedge_delete(&mut self, op: OpId, cx: &mut Context<'_>) -> bool {
-        let Some(operation) = self.operations.get_mut(op) else { return false };
-        let (slot, me) = (operation.slot, cx.config.me);
-        let Some(rmw) = operation.kind.as_rmw() else { return false };
-        let waits = matches!((&rmw.phase, &rmw.request), (Phase::Lookup, RmwRequest::Delete { .. }));
-        if !waits || candidates(slot, cx).next() != Some(me) || cx.live_owners(slot) < 2 {
+    /// A checked write is outdated: its client gets the present values.
+    pub(crate) fn read_instead(&mut self, op: OpId, cx: &mut Context<'_>) {
+        if let Some(operation) = self.operations.remove(op) {
+            self.begin_read(
+                operation.origin,
+                operation.slot,
+                operation.read_request(operation.level, cx),
+                cx,
+            );
+        }
+    }
+}
+
+impl Proposer<'_> {
+    /// Proposes a new request, or queues it behind the others of its slot.
+    #[inline]
+    fn begin(&mut self, op: OpId, cx: &mut Context<'_>) {
+        let Operation { slot, key, kind, .. } = self.operations.get(op).expect(IN_FLIGHT);
+        let (slot, is_ordered) = (*slot, is_ordered(key, cx));
+        if is_ordered && kind.request().is_read_only() {
+            self.paxos.reads.push(slot, op, cx);
+        } else if is_ordered || !self.try_alone(op, cx) {
+            self.paxos.push(slot, op, cx);
+        }
+    }
+
+    /// Runs a client's change here if it only reads, which saves the round trip to the proposer (rule R80). False: it must be forwarded.
+    fn try_read_without_proposer(
+        &mut self,
+        origin: Origin,
+        slot: Slot,
+        request: &Request,
+        cx: &mut Context<'_>,
+    ) -> bool {
+        let Op::Rmw { change } = &request.op else { return false };
+        let is_read = change.first() == Some(&READ_ONLY) && is_ordered(&request.key, cx);
+        if !is_read || !self.paxos.reads.may_spare_proposer(slot, cx) {
             return false;
         }
-        self.hedged += 1;
-        match self.proposer().withdraw(op, cx) {
-            (origin @ Origin::Client(_), request) => self.forward_past_self(origin, slot, request, cx),
-            (origin, _) => origin.reply(Outcome::Rejected(Rejected::NotReady), cx),
-        }
+        let mut rmw = RmwOp::new(RmwRequest::Apply(change.clone()), request.level);
+        rmw.spares_proposer = true;
+        let (level, kind) = (roles::level(request.level, slot, cx), OperationKind::Rmw(rmw));
+        let operation =
+            Operation::new(origin, (slot, request.key.clone()), level, request.timeout_ms, kind, cx);
+        self.paxos.reads.push(slot, self.operations.insert(operation), cx);
         true
+    }
+
+    /// The deadline of a request has passed.
+    pub(crate) fn timed_out(&mut self, op: OpId, cx: &mut Context<'_>) {
+        let mut operation = self.operations.remove(op).expect(IN_FLIGHT);
+        let is_proposed = operation.kind.rmw().is_proposed;
+        operation.origin.reply(
+            if is_proposed { operation.unknown(0) } else { Outcome::Rejected(Rejected::Overloaded) },
+            cx,
+        );
+    }
+
+    /// A new layout is valid. A request that may have taken effect stays here until its outcome is known. Any other one is returned,
+    /// because it may have another proposer now.
+    pub(crate) fn release_request(&mut self, op: OpId, cx: &mut Context<'_>) -> Option<(Origin, Request)> {
+        let operation = self.operations.in_flight(op);
+        let (slot, rmw) = (operation.slot, operation.kind.rmw());
+        if rmw.is_proposed {
+            operation.level = roles::level(rmw.client_level, slot, cx);
+            operation.required = cx.needed(slot, operation.level.need);
+            return None;
+        }
+        // The next pass of a background task finds its records again.
+        Some(self.withdraw(op, cx)).filter(|(origin, _)| *origin != Origin::NoClient)
+    }
+
+    /// Removes a request that was never proposed, and returns it with the time that is left.
+    fn withdraw(&mut self, op: OpId, cx: &Context<'_>) -> (Origin, Request) {
+        let Operation { origin, key, deadline_ms, kind, .. } = self.operations.remove(op).expect(IN_FLIGHT);
+        let OperationKind::Rmw(rmw) = kind else { unreachable!("{IN_FLIGHT}") };
+        assert!(!rmw.is_proposed, "a request takes effect once");
+        let timeout_ms = u64::from(remaining_ms(deadline_ms, cx.now.mono_ms));
+        (origin, Request { key, op: rmw.request.into_op(), level: rmw.client_level, timeout_ms })
     }
 }

@@ -1,7 +1,6 @@
 //! An owner's answer to a batch that is attached to its prepare (rule R57).
 
 use super::{
-    super::PROPOSALS_PER_PROMISE,
     entering::follow,
     loaded::NotLoaded,
     reports::{Answered, Asked, REFUSED},
@@ -12,6 +11,7 @@ use crate::{
     bug::Bug,
     limits::SLOTS,
     local::replica::Context,
+    protocol::message::ballot_of,
     protocol::message::{Batch, BatchAnswer, CompressedBatch, Purpose},
     records::slot::Slot,
 };
@@ -24,7 +24,7 @@ use alloc::vec::Vec;
 pub(super) struct JudgedBatches(Vec<u64>);
 
 impl JudgedBatches {
-    fn of(&mut self, slot: Slot) -> &mut u64 {
+    pub(super) fn of(&mut self, slot: Slot) -> &mut u64 {
         self.0.resize(usize::from(SLOTS), 0);
         &mut self.0[usize::from(slot.number() % SLOTS)]
     }
@@ -86,7 +86,7 @@ fn promise_and_vote(
 /// Whether a question has the ballot and the keys of a batch. Then its report has checked all that a vote would.
 fn is_prepare_of(asked: Asked<'_>, batch: &Batch, cx: &Context<'_>) -> bool {
     let dot = batch.dot();
-    let ballot = dot.counter - dot.counter % PROPOSALS_PER_PROMISE;
+    let ballot = ballot_of(dot.counter);
     let (mut writes, mut reads) =
         (batch.writes.iter().map(|it| &it.key).peekable(), batch.reads.iter().peekable());
     dot.actor == Actor::decider(cx.layout.epoch())

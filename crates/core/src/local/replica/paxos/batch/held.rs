@@ -50,6 +50,12 @@ pub(super) struct HeldBatch {
 }
 
 impl HeldBatch {
+    #[inline]
+    fn remove(self, slot: Slot, cx: &mut Context<'_>) {
+        self.stored.remove(slot, self.is_entered, cx);
+        self.batch.writes.iter().for_each(|write| cx.resume_reads(slot, &write.key));
+    }
+
     /// Whether it is this owner's turn to settle a small batch whose proposer some server cannot reach (rule R70). A batch that was proposed
     /// again has a new proposer, who gets the usual time.
     fn takes_orphan_turn(
@@ -85,18 +91,12 @@ impl HeldBatch {
 
 /// A proposal that is to be settled.
 #[derive(Clone, Debug)]
-pub(crate) enum Unsettled {
-    Batch(Arc<Batch>),
-    /// A proposal of one key that has blocked a batch.
-    One(Arc<Write>),
-}
+pub(crate) struct Unsettled(pub(crate) Arc<Batch>);
 
 /// The accepted batches of a shard.
 #[derive(Debug, Default)]
 pub(in super::super) struct HeldBatches {
     pub(super) batches: BTreeMap<(Slot, BatchId), HeldBatch>,
-    /// Keys whose proposal has blocked a batch, with the time of that, in monotonic milliseconds.
-    blockers: BTreeMap<(Slot, Bytes), u64>,
 }
 
 impl HeldBatches {
@@ -143,7 +143,7 @@ impl HeldBatches {
     }
 
     pub(in super::super) fn all(&self) -> impl Iterator<Item = (Slot, Unsettled)> {
-        self.batches.iter().map(|((slot, _), held)| (*slot, Unsettled::Batch(Arc::clone(&held.batch))))
+        self.batches.iter().map(|((slot, _), held)| (*slot, Unsettled(Arc::clone(&held.batch))))
     }
 
     /// Whether a GC round must wait, whatever times it covers. A delete that a batch did not know must stay until the batch is
@@ -159,7 +159,7 @@ impl HeldBatches {
         let mut keys = 0;
         for ((slot, origin), held) in &self.batches {
             for key in held.batch.keys() {
-                let holder = proposals.get(*slot, key).and_then(|accepted| accepted.batch.as_deref());
+                let holder = proposals.get(*slot, key).map(|accepted| &accepted.origin);
                 assert!(
                     holder.is_some_and(|it| it == origin || Some(*it) == held.successor),
                     "a batch holds each of its keys"
@@ -172,8 +172,7 @@ impl HeldBatches {
                 "R73: a predecessor is entered, and does not outlive its successor"
             );
         }
-        let listed = proposals.iter().filter(|(_, accepted)| accepted.batch.is_some());
-        assert_eq!(listed.count(), keys, "no key is held by a batch that was dropped");
+        assert_eq!(proposals.iter().count(), keys, "no key is held by a batch that was dropped");
         assert_eq!(
             self.large().map(Batch::key_count).sum::<usize>(),
             proposals.of_large,
@@ -203,7 +202,7 @@ pub(super) fn note_entered(slot: Slot, origin: BatchId, cx: &mut Context<'_>) {
     let acceptor = &mut cx.replica.acceptor;
     acceptor.batches.held.batches.entry((slot, origin)).and_modify(|held| held.is_entered = true);
     let entries = acceptor.proposals.of_slot_mut(slot).iter_mut();
-    entries.filter(|it| it.batch.as_deref() == Some(&origin)).for_each(|it| it.is_learned = true);
+    entries.filter(|it| it.origin == origin).for_each(|it| it.is_learned = true);
 }
 
 /// The predecessor of the pair that holds a key.
@@ -226,14 +225,9 @@ fn pair(slot: Slot, batch: &Batch, cx: &mut Context<'_>) -> Option<BatchId> {
 pub(super) fn note_blocker(slot: Slot, key: &Bytes, cx: &mut Context<'_>) {
     let Some(accepted) = cx.replica.acceptor.proposals.get(slot, key) else { return };
     let held = &mut cx.replica.acceptor.batches.held;
-    match &accepted.batch {
-        Some(origin) => {
-            let last =
-                held.batches.get(&(slot, **origin)).and_then(|held| held.successor).unwrap_or(**origin);
-            held.batches.entry((slot, last)).and_modify(|held| held.is_awaited = true);
-        }
-        None => _ = held.blockers.entry((slot, accepted.write.key.clone())).or_insert(accepted.accepted_ms),
-    }
+    let last =
+        held.batches.get(&(slot, accepted.origin)).and_then(|held| held.successor).unwrap_or(accepted.origin);
+    held.batches.entry((slot, last)).and_modify(|held| held.is_awaited = true);
 }
 
 /// Stores a batch, in place of an earlier proposal of the same origin. `replaced` has an entry for each write. Returns the log position.
@@ -243,12 +237,12 @@ pub(super) fn hold(
     replaced: &[Option<Replaced>],
     cx: &mut Context<'_>,
 ) -> Lsn {
-    let may_predate_layout =
-        cx.replica.acceptor.proposals.get(slot, &batch.writes[0].key).is_some_and(|it| it.may_predate_layout);
-    let old = unregister(slot, batch.origin, cx).map(|held| held.stored);
+    let earlier =
+        cx.replica.acceptor.proposals.get(slot, &batch.writes[0].key).map(|it| it.may_predate_layout);
+    let may_predate_layout = earlier == Some(true);
+    let old = earlier.and_then(|_| unregister(slot, batch.origin, cx)).map(|held| held.stored);
     crate::slow_assert!(
-        highest(slot, batch.keys(), cx)
-            .is_none_or(|it| it.origin.is_some() && it.origin == batch.predecessor),
+        highest(slot, batch.keys(), cx).is_none_or(|it| Some(it.origin) == batch.predecessor),
         "R52: a batch replaces no other proposal"
     );
     let placed = StoredBatch::put(slot, batch, old, cx);
@@ -288,8 +282,7 @@ fn restore_batch(slot: Slot, stored: StoredBatch, batch: Arc<Batch>, cx: &mut Co
         .map(|(_, held)| &held.batch)
         .find(|it| precedes(it, &batch) || precedes(&batch, it))
         .cloned();
-    let is_of_partner =
-        |entry: &Accepted| partner.as_ref().is_some_and(|it| entry.batch.as_deref() == Some(&it.origin));
+    let is_of_partner = |entry: &Accepted| partner.as_ref().is_some_and(|it| entry.origin == it.origin);
     if !batch.keys().filter_map(|key| proposals.get(slot, key)).all(is_of_partner) {
         return;
     }
@@ -304,42 +297,14 @@ fn restore_batch(slot: Slot, stored: StoredBatch, batch: Arc<Batch>, cx: &mut Co
 /// The batch that this owner holds for a key.
 #[inline]
 fn batch_of(slot: Slot, key: &[u8], cx: &Context<'_>) -> Option<BatchId> {
-    cx.replica.acceptor.proposals.get(slot, key)?.batch.as_deref().copied()
-}
-
-/// Whether a batch keeps a proposer of one key from getting a promise. The proposer must not adopt a part of the batch.
-#[inline]
-pub(in super::super) fn blocks(slot: Slot, key: &Bytes, cx: &mut Context<'_>) -> bool {
-    let is_blocked = batch_of(slot, key, cx).is_some();
-    if is_blocked {
-        note_blocker(slot, key, cx);
-    }
-    is_blocked
-}
-
-/// Whether a proposal of one key may be stored: no batch is held for the key.
-#[inline]
-pub(in super::super) fn admits_single(slot: Slot, key: &Bytes, cx: &mut Context<'_>) -> bool {
-    if (cx.config.bug.is(Bug::PartAdopted) || cx.config.bug.is(Bug::BatchReplaced))
-        && let Some(origin) = batch_of(slot, key, cx)
-    {
-        drop_batch(slot, origin, cx);
-    }
-    !blocks(slot, key, cx)
+    Some(cx.replica.acceptor.proposals.get(slot, key)?.origin)
 }
 
 /// The record of a key of a held batch has changed. Reads of the key go on if it has the decision, but the batch stays.
 pub(in super::super) fn record_changed(slot: Slot, key: &[u8], record: &Record, cx: &mut Context<'_>) {
     let Some(accepted) = cx.replica.acceptor.proposals.get_mut(slot, key) else { return };
-    if let Some(origin) = accepted.batch.as_deref() {
-        cx.replica
-            .acceptor
-            .batches
-            .held
-            .batches
-            .entry((slot, *origin))
-            .and_modify(|held| held.may_have_concurrent_write = true);
-    }
+    let held = cx.replica.acceptor.batches.held.batches.entry((slot, accepted.origin));
+    held.and_modify(|held| held.may_have_concurrent_write = true);
     if record.last_decided() >= Some(accepted.write.dot) {
         accepted.is_learned = true;
         cx.resume_reads(slot, key);
@@ -363,7 +328,7 @@ fn register(
     replaced: &[Option<Replaced>],
     cx: &mut Context<'_>,
 ) {
-    let (now_ms, name, origin) = (cx.now.mono_ms, stored.name, Arc::new(batch.origin));
+    let (now_ms, name) = (cx.now.mono_ms, stored.name);
     // An earlier proposal of the batch may have been answered, and the records may have changed since it was computed.
     let adopts = may_predate_layout || batch.dot() != batch.origin.dot;
     let first = &batch.writes[0];
@@ -375,11 +340,10 @@ fn register(
     };
     let writes = batch.writes.iter().map(|write| (Arc::clone(write), false));
     let entries = writes.chain(batch.reads.iter().map(read)).enumerate().map(|(at, (write, is_learned))| {
-        let new = Accepted::new(write, name, lsn, now_ms);
+        let new = Accepted::new(write, batch.origin, name, lsn, now_ms);
         let replaces = replaced.get(at).copied().flatten();
         let value_offset = value_offsets.get(at).copied();
-        let batch = Some(Arc::clone(&origin));
-        Accepted { value_offset, is_learned, may_predate_layout, adopts, replaces, batch, ..new }
+        Accepted { value_offset, is_learned, may_predate_layout, adopts, replaces, ..new }
     });
     let proposals = &mut cx.replica.acceptor.proposals;
     proposals.extend(slot, entries);
@@ -394,7 +358,7 @@ fn register(
         is_entered: false,
         released: None,
         successor: None,
-        may_have_concurrent_write: adopts,
+        may_have_concurrent_write: adopts || replaced.iter().any(Option::is_none),
         orphan_turn_ms: None,
         is_awaited: false,
     };
@@ -403,63 +367,59 @@ fn register(
 
 /// Removes a batch from the tables in memory. It stays in storage.
 fn unregister(slot: Slot, origin: BatchId, cx: &mut Context<'_>) -> Option<HeldBatch> {
-    // Nothing ends a successor before a majority has entered its predecessor.
-    if let Some(first) =
-        cx.replica.acceptor.batches.held.first_of_pair(slot, origin).filter(|it| it.origin != origin)
-    {
-        drop_batch(slot, first.origin, cx);
-    }
     let held = cx.replica.acceptor.batches.held.batches.remove(&(slot, origin))?;
+    // Nothing ends a successor before a majority has entered its predecessor.
+    if let Some(first) = held.batch.predecessor.filter(|_| held.successor.is_none())
+        && cx
+            .replica
+            .acceptor
+            .batches
+            .held
+            .batches
+            .get(&(slot, first))
+            .is_some_and(|it| it.successor == Some(origin))
+    {
+        drop_batch(slot, first, cx);
+    }
     let proposals = &mut cx.replica.acceptor.proposals;
-    proposals.remove_where(slot, |accepted| accepted.batch.as_deref() == Some(&origin));
+    proposals.remove_where(slot, |accepted| accepted.origin == origin);
     proposals.of_large -= if held.stored.is_large() { held.batch.key_count() } else { 0 };
     Some(held)
 }
 
 /// Removes a batch from memory and storage. The reads that have waited for it go on.
 pub(super) fn drop_batch(slot: Slot, origin: BatchId, cx: &mut Context<'_>) {
-    let Some(HeldBatch { batch, stored, is_entered, .. }) = unregister(slot, origin, cx) else { return };
-    stored.remove(slot, is_entered, cx);
-    batch.writes.iter().for_each(|write| cx.resume_reads(slot, &write.key));
+    if let Some(held) = unregister(slot, origin, cx) {
+        held.remove(slot, cx);
+    }
+}
+
+/// Like [`drop_batch`], for a batch whose writes have entered the records in this step.
+pub(super) fn drop_decided(slot: Slot, origin: BatchId, cx: &mut Context<'_>) {
+    if let Some(held) = unregister(slot, origin, cx) {
+        HeldBatch { is_entered: true, ..held }.remove(slot, cx);
+    }
 }
 
 impl Unsettled {
     /// The proposal as a report names it.
     pub(crate) fn name(&self) -> HeldProposal {
-        match self {
-            Unsettled::Batch(batch) => HeldProposal { dot: batch.dot(), origin: Some(batch.origin) },
-            Unsettled::One(write) => HeldProposal { dot: write.dot, origin: None },
-        }
+        HeldProposal { dot: self.0.dot(), origin: self.0.origin }
     }
 
     pub(crate) fn keys(&self) -> Vec<Bytes> {
-        match self {
-            Unsettled::Batch(batch) => batch.keys().cloned().collect(),
-            Unsettled::One(write) => alloc::vec![write.key.clone()],
-        }
-    }
-
-    fn first_key(&self) -> &Bytes {
-        match self {
-            Unsettled::Batch(batch) => &batch.writes[0].key,
-            Unsettled::One(write) => &write.key,
-        }
+        self.0.keys().cloned().collect()
     }
 
     /// The proposal of the same origin that this owner holds, which may have a higher number.
     pub(crate) fn as_held(&self, slot: Slot, cx: &Context<'_>) -> Option<Unsettled> {
-        match self {
-            Unsettled::Batch(batch) => {
-                let held = cx.replica.acceptor.batches.held.batches.get(&(slot, batch.origin))?;
-                Some(Unsettled::Batch(Arc::clone(&held.batch)))
-            }
-            Unsettled::One(_) => self.is_held(slot, cx).then(|| self.clone()),
-        }
+        let held = cx.replica.acceptor.batches.held.batches.get(&(slot, self.0.origin))?;
+        Some(Unsettled(Arc::clone(&held.batch)))
     }
 
     /// The batch that a majority must enter before this owner settles the proposal (rule R73). It may be the proposal itself.
     pub(crate) fn unreleased_predecessor(&self, slot: Slot, cx: &mut Context<'_>) -> Option<Arc<Batch>> {
-        let first = Arc::clone(cx.replica.acceptor.batches.held.first_of_pair(slot, self.name().origin?)?);
+        let first = Arc::clone(cx.replica.acceptor.batches.held.first_of_pair(slot, self.0.origin)?);
         // Only in a restored folder can GC have passed a held batch. All owners had it then, and now refuse its commit.
         if first.writes[0].time <= cx.watermarks(slot).watermark {
             drop_batch(slot, first.origin, cx);
@@ -473,7 +433,7 @@ impl Unsettled {
         let held = &cx.replica.acceptor.batches.held;
         let mut later = held.batches.range((slot, predecessor)..).take_while(|((of, _), _)| *of == slot);
         let (_, next) = later.find(|(_, it)| it.batch.predecessor == Some(predecessor))?;
-        (!held.is_paired(slot, next.batch.origin)).then(|| Unsettled::Batch(Arc::clone(&next.batch)))
+        (!held.is_paired(slot, next.batch.origin)).then(|| Unsettled(Arc::clone(&next.batch)))
     }
 
     /// Whether this owner holds the batch together with its predecessor or successor.
@@ -483,23 +443,18 @@ impl Unsettled {
 
     /// Whether this owner holds exactly this proposal.
     pub(crate) fn is_held(&self, slot: Slot, cx: &Context<'_>) -> bool {
-        highest(slot, [self.first_key()].into_iter(), cx) == Some(self.name())
+        highest(slot, [&self.0.writes[0].key].into_iter(), cx) == Some(self.name())
     }
 
     /// Drops the proposal, if this owner still holds it under the same number.
     pub(crate) fn drop_held(&self, slot: Slot, cx: &mut Context<'_>) {
-        match self {
-            _ if !self.is_held(slot, cx) => {}
-            Unsettled::Batch(batch) => drop_batch(slot, batch.origin, cx),
-            Unsettled::One(write) => {
-                cx.drop_proposal(slot, &write.key);
-                cx.resume_reads(slot, &write.key);
-            }
+        if self.is_held(slot, cx) {
+            drop_batch(slot, self.0.origin, cx);
         }
     }
 }
 
-/// Time passed: the batches, and the proposals that block one, which this owner has held for too long.
+/// Time passed: the batches that this owner has held for too long.
 pub(super) fn overdue(cx: &mut Context<'_>) -> Vec<(Slot, Unsettled)> {
     let (now_ms, layout, me, replica) = (cx.now.mono_ms, cx.layout, cx.config.me, &mut *cx.replica);
     // The owners try one after another, so that they do not compete.
@@ -514,7 +469,7 @@ pub(super) fn overdue(cx: &mut Context<'_>) -> Vec<(Slot, Unsettled)> {
     {
         if held.takes_orphan_turn(layout.owners(slot), me, cx.liveness, now_ms) {
             held.since_ms = now_ms;
-            due.push((slot, Unsettled::Batch(Arc::clone(&held.batch))));
+            due.push((slot, Unsettled(Arc::clone(&held.batch))));
         }
         let has_readers = || held.batch.writes.iter().any(|it| replica.awaited.has(&(slot, it.key.clone())));
         if !is_due(slot, held.since_ms, SETTLE_AWAITED_MS) {
@@ -540,31 +495,21 @@ pub(super) fn overdue(cx: &mut Context<'_>) -> Vec<(Slot, Unsettled)> {
         };
         if is_overdue {
             held.since_ms = now_ms;
-            due.push((slot, Unsettled::Batch(Arc::clone(&held.batch))));
+            due.push((slot, Unsettled(Arc::clone(&held.batch))));
         }
     }
-    replica.acceptor.batches.held.blockers.retain(|(slot, key), since_ms| {
-        let is_same = |it: &&Accepted| it.batch.is_none() && it.accepted_ms == *since_ms;
-        let Some(accepted) = replica.acceptor.proposals.get(*slot, key).filter(is_same) else { return false };
-        let is_due =
-            is_due(*slot, accepted.since_ms + accepted.grace.wait_ms(cx.liveness), SETTLE_AWAITED_MS / 2);
-        if is_due {
-            due.push((*slot, Unsettled::One(Arc::clone(&accepted.write))));
-        }
-        !is_due
-    });
     due
 }
 
 /// The time that a GC round must stay below because of this entry in the table of proposals.
 pub(in super::super) fn gc_limit(slot: Slot, accepted: &Accepted, cx: &Context<'_>) -> Hlc {
-    match accepted.batch.as_deref() {
-        Some(_) if cx.config.bug.is(Bug::CollectedUnderBatch) => Hlc(u64::MAX),
-        Some(origin) if cx.replica.acceptor.batches.held.stops_gc(slot, *origin, cx.now.mono_ms) => Hlc::ZERO,
-        Some(origin) => {
-            let first = cx.replica.acceptor.batches.held.first_of_pair(slot, *origin);
-            first.map_or(Hlc(u64::MAX), |it| it.writes[0].time).min(accepted.write.time)
-        }
-        None => accepted.write.time,
+    let held = &cx.replica.acceptor.batches.held;
+    if cx.config.bug.is(Bug::CollectedUnderBatch) {
+        return Hlc(u64::MAX);
     }
+    if held.stops_gc(slot, accepted.origin, cx.now.mono_ms) {
+        return Hlc::ZERO;
+    }
+    let first = held.first_of_pair(slot, accepted.origin);
+    first.map_or(accepted.write.time, |it| it.writes[0].time.min(accepted.write.time))
 }

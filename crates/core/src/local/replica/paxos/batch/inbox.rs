@@ -62,8 +62,13 @@ impl Waiting {
             &BatchRequest::Commit { origin, dot, ref batch } => {
                 Commit { slot, origin, dot, sent: batch.as_ref() }.enter(&[], cx)
             }
-            BatchRequest::Decided(origin) => match entering::decided(slot, *origin, cx) {
-                Ok(()) => return None,
+            &BatchRequest::Decided { origin, is_last } => match entering::decided(slot, origin, cx) {
+                Ok(()) => {
+                    if is_last {
+                        super::alone::drop_entered(slot, origin, cx);
+                    }
+                    return None;
+                }
                 Err(not_loaded) => Err(not_loaded),
             },
             BatchRequest::Release { origin, dot } => {
@@ -248,7 +253,7 @@ pub(crate) fn send_answer(
     cx: &mut Context<'_>,
 ) {
     match to == cx.config.me {
-        true => cx.queue_step(Step::BatchAnswered(round, Box::new(answer))),
+        true => cx.queue_step(Step::BatchAnswered(slot, round, Box::new(answer))),
         false => cx.send(to, Some(slot), 0, Body::BatchAck { round, answer: Box::new(answer) }),
     }
 }

@@ -9,6 +9,8 @@
 //! | `slot_check` | the answer to a check of the whole slot |
 //! | `entering` | commits and releases, also those that a chain implies |
 //! | `attached` | the answer to a prepare that carries its batch |
+//! | `alone` | the fast path of a batch of one key |
+//! | `released` | the proposals that releases up to 0.6 have stored for single keys |
 //! | `held`, `stored` | the accepted batches, in memory and in storage |
 //! | `reservations` | the slots with a large change |
 //! | `settlers` | the servers that are settling a proposal |
@@ -16,6 +18,7 @@
 //! | `loaded` | the records of a batch that come from the disk |
 //! | `placeholders` | substitutes for the values that a batch does not read |
 
+pub(crate) mod alone;
 mod answers;
 mod attached;
 mod commits;
@@ -24,6 +27,7 @@ pub(super) mod held;
 mod inbox;
 mod loaded;
 mod placeholders;
+pub(crate) mod released;
 mod reports;
 mod reservations;
 mod settlers;

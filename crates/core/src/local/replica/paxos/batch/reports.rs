@@ -128,12 +128,19 @@ impl<'q> Asked<'q> {
             self.keys().for_each(|key| held::note_blocker(slot, key, cx));
         }
         let has_records = match question.purpose {
-            Purpose::Settle { .. } => cx.config.bug.is(Bug::FetchFromPromises),
+            // Rule R122: the base of a later batch of one key may be on this owner's disk alone.
+            Purpose::Settle { .. } => {
+                question.keys.len() == 1
+                    && from != cx.config.me
+                    && held.is_some()
+                    && !cx.config.bug.is(Bug::BaseNotReported)
+                    || cx.config.bug.is(Bug::FetchFromPromises)
+            }
             Purpose::Fetch { .. } => from != cx.config.me,
             _ => held.is_none() || cx.config.bug.is(Bug::OpenProposalIgnored),
         };
         let fate = match question.purpose {
-            Purpose::Fetch { origin: Some(origin) } => cx.replica.acceptor.batches.commits.fate(slot, origin),
+            Purpose::Fetch { origin } => cx.replica.acceptor.batches.commits.fate(slot, origin),
             _ => BatchFate::Forgotten,
         };
         let decided = records.iter().filter_map(|current| current.record.last_decided()).max();
@@ -150,19 +157,17 @@ impl<'q> Asked<'q> {
     fn highest_held(self, cx: &Context<'_>) -> (Option<HeldProposal>, Lsn) {
         let is_entered = |origin| cx.replica.acceptor.batches.held.unentered(self.slot, origin).is_none();
         let is_ignored = |held: HeldProposal| match (self.question.purpose, held.origin) {
-            (Purpose::PrepareNext { predecessor, .. }, Some(origin)) => {
+            (Purpose::PrepareNext { predecessor, .. }, origin) => {
                 origin == predecessor && held::is_entered(self.slot, origin, cx)
             }
-            (Purpose::ReadBefore { undecided }, Some(origin)) if origin == undecided => {
-                held.dot == origin.dot
-            }
-            (Purpose::Read | Purpose::ReadBefore { .. }, Some(origin)) => is_entered(origin),
+            (Purpose::ReadBefore { undecided }, origin) if origin == undecided => held.dot == origin.dot,
+            (Purpose::Read | Purpose::ReadBefore { .. }, origin) => is_entered(origin),
             _ => false,
         };
         // In a chain all entries are of one batch, and to see that is faster than to search for each key.
         let all = cx.replica.acceptor.proposals.of_slot(self.slot);
         if all.len() <= 8 * self.question.keys.len()
-            && all.chunk_by(|a, b| a.batch == b.batch).all(|same| is_ignored(same[0].proposal()))
+            && all.chunk_by(|a, b| a.origin == b.origin).all(|same| is_ignored(same[0].proposal()))
         {
             return (None, Lsn(0));
         }
@@ -240,7 +245,8 @@ pub(crate) fn confirms_own<'r>(
     cx.may_vote(slot)
         && cx.replica.acceptor.batches.inbox.is_idle(slot)
         && asked.highest_held(cx).0.is_none()
-        && cx.may_answer(asked.relies_on(records.clone(), cx))
+        // Rule R122: a batch of one key replaces its base, so the copy at the owner that checks it is enough.
+        && (question.keys.len() == 1 || cx.may_answer(asked.relies_on(records.clone(), cx)))
         && asked.promise(None, records.map(|(record, _)| record), cx).is_ok()
 }
 

@@ -48,10 +48,9 @@ fn holds_obstacle(slot: Slot, undecided: Option<BatchId>, cx: &Context<'_>) -> b
     let acceptor = &cx.replica.acceptor;
     let entries = acceptor.proposals.of_slot(slot);
     !entries.is_empty()
-        && (entries.iter().any(|entry| entry.batch.is_none())
-            || acceptor.batches.held.of_slot(slot).any(|held| {
-                let (origin, dot) = (held.batch.origin, held.batch.dot());
-                // Any owner may have decided the batch under a later number.
-                !(held.is_entered || undecided == Some(origin) && dot == origin.dot)
-            }))
+        && acceptor.batches.held.of_slot(slot).any(|held| {
+            let (origin, dot) = (held.batch.origin, held.batch.dot());
+            // Any owner may have decided the batch under a later number.
+            !(held.is_entered || undecided == Some(origin) && dot == origin.dot)
+        })
 }

@@ -15,7 +15,7 @@ use alloc::{collections::BTreeMap, vec, vec::Vec};
 use bytes::Bytes;
 use core::ops::Range;
 
-/// First byte of a whole batch. Hints and proposals of one key begin with other ones.
+/// First byte of a whole batch. Hints and the proposals of earlier releases begin with other ones.
 const WHOLE: u8 = 3;
 /// First byte of a part. The number of parts follows, as 32 bits in big-endian order.
 const PART: u8 = 4;
@@ -29,7 +29,7 @@ type PartName = [u8; 21];
 /// Where a batch is stored.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct StoredBatch {
-    /// The name of a proposal for the batch's first key: no such proposal is held at the same time. For a whole batch in a chain it also has the number.
+    /// Made from the batch's first key, which no other batch holds. For a whole batch in a chain it also has the number.
     pub(super) name: StoredName,
     /// 0 for a whole batch.
     parts: u32,
@@ -145,6 +145,10 @@ impl StoredBatch {
         cx: &mut Context<'_>,
     ) -> Result<Option<(StoredBatch, Batch)>, Malformed> {
         let complete = match record.first() {
+            Some(&super::released::FORMAT) => {
+                let stored = StoredBatch { name: name[..].try_into().or(Err(Malformed))?, parts: 0 };
+                return Ok(Some((stored, super::released::read(record, cx)?)));
+            }
             Some(&WHOLE) => Some((0, record.slice(1..))),
             Some(&PART) => cx.replica.acceptor.batches.parts.add(name, record)?,
             _ => None,

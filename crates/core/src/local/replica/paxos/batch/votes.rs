@@ -1,7 +1,7 @@
 //! An owner's votes on batches (rule R52).
 
 use super::{
-    super::{Leases, PROPOSALS_PER_PROMISE, Replaced, decision},
+    super::{Leases, Replaced, decision},
     entering::{follow, space_use},
     held::{self, drop_batch},
     loaded::{BoundedLoader, NotLoaded, load, load_all},
@@ -12,6 +12,7 @@ use crate::{
     bug::Bug,
     limits::{BATCH_BYTES, SMALL_BATCH_KEYS},
     local::replica::{Context, Growth},
+    protocol::message::ballot_of,
     protocol::message::{Batch, BatchAnswer, CompressedBatch},
     records::{key::RenameKey, slot::Slot, version::Record},
     time::hlc::Hlc,
@@ -87,7 +88,7 @@ pub(super) fn vote<'k>(
     cx: &mut Context<'_>,
 ) -> Answered {
     let dot = batch.dot();
-    let ballot = dot.counter - dot.counter % PROPOSALS_PER_PROMISE;
+    let ballot = ballot_of(dot.counter);
     if dot.actor != Actor::decider(cx.layout.epoch()) || !cx.clock.covers(Hlc(ballot)) {
         cx.clock.need(Hlc(ballot), cx.now);
         return REFUSED;
@@ -96,7 +97,7 @@ pub(super) fn vote<'k>(
     let promised = hashes.iter().map(|hash| cx.replica.acceptor.promises.of(*hash).0).max().unwrap_or(0);
     let (held, decided) =
         (held::highest(slot, batch.keys(), cx), highest_decided(base.clone().map(|it| it.1), cx));
-    if promised / PROPOSALS_PER_PROMISE > ballot / PROPOSALS_PER_PROMISE
+    if ballot_of(promised) > ballot && !cx.config.bug.is(Bug::PromiseNotKept)
         || decided >= dot.counter
         || held.is_some_and(|held| held.dot >= dot)
     {
@@ -145,7 +146,7 @@ pub(crate) fn replaced_records<'k>(
 }
 
 /// Whether the watermarks, the table of proposals and the disk allow a batch (rule R31).
-fn is_admitted(
+pub(super) fn is_admitted(
     slot: Slot,
     batch: &Batch,
     is_own: bool,
@@ -181,12 +182,11 @@ fn has_no_conflict(slot: Slot, batch: &Batch, cx: &mut Context<'_>) -> bool {
     for key in batch.keys() {
         let Some(held) = held::highest(slot, [key].into_iter(), cx) else { continue };
         match held.origin {
-            Some(origin) if origin == batch.origin => {}
-            Some(origin) if batch.predecessor == Some(origin) && held::is_entered(slot, origin, cx) => {}
-            origin if bug.is(Bug::BatchReplaced) || bug.is(Bug::OpenProposalIgnored) => match origin {
-                Some(origin) => drop_batch(slot, origin, cx),
-                None => _ = cx.drop_proposal(slot, key),
-            },
+            origin if origin == batch.origin => {}
+            origin if batch.predecessor == Some(origin) && held::is_entered(slot, origin, cx) => {}
+            origin if bug.is(Bug::BatchReplaced) || bug.is(Bug::OpenProposalIgnored) => {
+                drop_batch(slot, origin, cx)
+            }
             _ => {
                 held::note_blocker(slot, key, cx);
                 is_free = false;

@@ -4,41 +4,116 @@
 //! accepts at once. Until then the batch is *unchecked*: this server neither votes for it nor proposes it again.
 
 use super::{
-    super::attach::{SECOND_OWNER_MS, may_attach},
-    BatchProposer,
+    Proposer,
     check::confirms,
-    round::{Attachment, Check, Job, JobKind, Rerun, Round, RoundPhase, Votes, send},
+    round::{Attachment, Check, Job, JobKind, Rerun, Round, RoundPhase, send},
     run::Run,
+    votes::{Miss, Votes},
 };
 use crate::{
     base::ids::MemberNumber,
-    limits::SILENT_MS,
+    bug::Bug,
+    limits::{ATTACHING_OWNERS, SILENT_MS},
     local::replica::{
         Context,
         batch::{Unsettled, is_entered},
     },
     protocol::message::{Batch, BatchAnswer, BatchRequest, KeysQuestion},
-    protocol::{request::Level, task::Members},
+    protocol::request::Level,
     records::slot::Slot,
+    requests::coordinator::operation::Operation,
+    requests::coordinator::roles::duty_holder,
     requests::coordinator::roles::voters,
-    requests::coordinator::roles::{candidates, fittest},
 };
 use alloc::sync::Arc;
 
-impl BatchProposer<'_> {
+/// After one owner has accepted, the proposer waits this long for the other before it votes itself, in milliseconds.
+pub(super) const SECOND_OWNER_MS: u64 = 5;
+/// After such a wait has timed out, the proposer votes without waiting for this long, in milliseconds.
+const VOTE_AT_ONCE_MS: u64 = 100;
+
+/// Numbers about attached proposals, for metrics.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct AttachedStats {
+    /// Proposals that were sent with their prepare.
+    pub sent: u64,
+    /// Attached proposals whose round has ended without a decision.
+    pub declined: u64,
+}
+
+/// Whether the proposer waits for the second other owner. If both accept, it need not store the batch.
+#[derive(Debug, Default)]
+pub(super) struct SecondOwner {
+    /// It does not wait before this time, in monotonic milliseconds.
+    from_ms: u64,
+    /// Whether the next tick comes soon. While a shard is idle, ticks are too rare to end the wait in time.
+    ticks_soon: bool,
+}
+
+impl SecondOwner {
+    pub(super) fn tick(&mut self, cx: &Context<'_>) {
+        self.ticks_soon = cx.load.serving;
+    }
+
+    /// A wait has timed out.
+    pub(super) fn pause(&mut self, now_ms: u64) {
+        self.from_ms = now_ms + VOTE_AT_ONCE_MS;
+    }
+
+    #[inline]
+    fn is_prompt(&self, owner: MemberNumber, cx: &Context<'_>) -> bool {
+        self.ticks_soon
+            && cx.now.mono_ms >= self.from_ms
+            && cx.is_live(owner)
+            && !cx.is_slow(owner)
+            && !cx.is_straggler(owner)
+    }
+
+    /// Whether an owner is likely to answer in time.
+    fn may_wait(&self, owner: MemberNumber, cx: &Context<'_>) -> bool {
+        self.is_prompt(owner, cx) && cx.is_near(owner)
+    }
+
+    /// Whether two owners are likely to answer at about the same time.
+    #[inline]
+    pub(super) fn may_await(&self, &[one, other]: &[MemberNumber; 2], cx: &Context<'_>) -> bool {
+        self.is_prompt(one, cx) && self.is_prompt(other, cx) && cx.is_near(one) == cx.is_near(other)
+    }
+}
+
+/// The number of this server's attached proposal under a ballot. Two owners may attach under the same ballot, and their proposals must not
+/// have the same dot. `None` if this server is no owner.
+#[inline]
+pub(super) fn attached_number(ballot: u64, slot: Slot, cx: &Context<'_>) -> Option<u64> {
+    let place = cx.layout.owner_set(slot).iter().position(|owner| *owner == cx.config.me)?;
+    Some(ballot + 1 + place as u64)
+}
+
+/// Whether a batch that begins with this operation is likely to be accepted without a prepare of its own.
+#[inline]
+pub(super) fn may_attach(operation: &Operation, cx: &Context<'_>) -> bool {
+    let (slot, owners) = (operation.slot, cx.layout.owner_set(operation.slot));
+    let others = || owners.iter().copied().filter(|it| *it != cx.config.me);
+    // This server and any other owner must be enough for the level.
+    (owners.len() == ATTACHING_OWNERS && operation.required < owners.len() || cx.config.bug.is(Bug::AttachedWithFiveOwners))
+        && !operation.level.need.is_by_dc()
+        && cx.layout_record.next().is_none()
+        && duty_holder(slot, cx) == Some(cx.config.me)
+        && cx.admits().is_ok()
+        && !cx.liveness.has_full_peer(cx.now)
+        // A new process could not say that it has never accepted the batch.
+        && !others().any(|it| cx.liveness.may_have_restarted(it, cx.now))
+        // A slow owner might miss the deadline, which leaves an attached batch with an unknown outcome.
+        && others().any(|it| cx.is_live(it) && !cx.is_slow(it))
+}
+
+impl Proposer<'_> {
     /// Whether the batch of a run is likely to be accepted without a prepare of its own.
     pub(super) fn may_attach(&self, job: &Job, run: &Run, cx: &Context<'_>) -> bool {
-        let first = run.results.first().map(|(op, _)| *op).filter(|op| !self.paxos.batches.large.has(*op));
+        let first = run.results.first().map(|(op, _)| *op).filter(|op| !self.paxos.large.has(*op));
         job.failures == 0
             && run.key_count() <= cx.config.capacity.attached_keys
             && first.and_then(|op| self.operations.get(op)).is_some_and(|it| may_attach(it, cx))
-            && fittest(candidates(job.slot, cx).filter(|it| cx.is_live(*it)), cx) == Some(cx.config.me)
-            && cx.admits().is_ok()
-            && !cx.liveness.has_full_peer(cx.now)
-            // A new process could not say that it has never accepted the batch.
-            && !cx.other_owners(job.slot).iter().any(|it| cx.liveness.may_have_restarted(*it, cx.now))
-            // A slow owner might miss the deadline, which leaves an attached batch with an unknown outcome.
-            && cx.other_owners(job.slot).iter().any(|it| cx.is_live(*it) && !cx.is_slow(*it))
     }
 
     /// Sends a batch that only this server has checked to the other owners.
@@ -64,11 +139,12 @@ impl BatchProposer<'_> {
         let request = offer((&batch).into(), false);
         let number = cx.next_request_id();
         let may_skip_vote =
-            others.len() > 1 && others.iter().all(|it| self.paxos.deferred_votes.may_wait(*it, cx));
+            others.len() > 1 && others.iter().all(|it| self.paxos.second_owner.may_wait(*it, cx));
         send(&others, (job.slot, number), offer(run.compress(&batch), !may_skip_vote), cx);
         self.queue(job.slot).chain.note_proposal(job.slot, &batch, &run, Some(&question), cx);
-        self.take_clients(&mut job, run, cx).is_unchecked = true;
-        let votes = Votes::expect(others.clone(), Some(request), job.failures, cx);
+        self.paxos.attached.sent += 1;
+        self.take_clients(&mut job, run, &batch, cx).is_unchecked = true;
+        let votes = Votes::expect(others.clone(), request, job.failures, cx);
         self.wait_in(
             Round { number, job, votes },
             RoundPhase::Attached(Attachment { question, batch, may_hold: others }),
@@ -87,7 +163,7 @@ impl BatchProposer<'_> {
         let Round { job, votes, .. } = &mut round;
         match *answer {
             BatchAnswer::ACCEPTED => {
-                votes.counted.push(from);
+                votes.count(from);
                 if let Some(clients) = &mut job.clients {
                     clients.is_unchecked = false;
                 }
@@ -98,15 +174,16 @@ impl BatchProposer<'_> {
         }
         if let BatchAnswer::Report(report) = answer {
             confirms(job.slot, &attachment.question, from, report, cx);
+            self.note_differences(job.slot, report);
         }
         match (votes.counted.len(), &votes.outstanding[..]) {
             (0, []) => self.attached_failed(round.job, attachment, cx),
             (0, _) => {
-                votes.may_succeed(job, cx);
+                votes.miss(Miss::of(answer), job, cx);
                 self.wait_in(round, RoundPhase::Attached(attachment));
             }
             // If both other owners accept, this server stores only the records.
-            (1, [other]) if self.paxos.deferred_votes.may_wait(*other, cx) => {
+            (1, [other]) if self.paxos.second_owner.may_wait(*other, cx) => {
                 votes.until_ms = cx.now.mono_ms + SECOND_OWNER_MS + self.operations.queueing_ms();
                 self.wait_in(round, RoundPhase::Attached(attachment));
             }
@@ -160,7 +237,7 @@ impl BatchProposer<'_> {
         let request = BatchRequest::Accept(Arc::clone(&batch));
         send(&[cx.config.me], (job.slot, number), request.clone(), cx);
         outstanding.push(cx.config.me);
-        let mut votes = Votes::expect(outstanding, Some(request), job.failures, cx);
+        let mut votes = Votes::expect(outstanding, request, job.failures, cx);
         votes.counted = counted;
         votes.began_ms = began_ms;
         self.wait_in(Round { number, job, votes }, RoundPhase::Accept(batch));
@@ -168,20 +245,21 @@ impl BatchProposer<'_> {
 
     /// An attached batch has no majority.
     pub(super) fn attached_failed(&mut self, mut job: Job, attachment: Attachment, cx: &mut Context<'_>) {
+        self.paxos.attached.declined += 1;
         if attachment.may_hold.is_empty()
             && let Some(clients) = job.clients.take()
         {
             self.requeue(job.slot, &clients.results, cx);
             self.check_failed(job, Rerun::Now, cx);
         } else {
-            self.settle_later(job, Unsettled::Batch(attachment.batch), cx);
+            self.settle_later(job, Unsettled(attachment.batch), cx);
         }
     }
 
     /// No owner that answers holds an unchecked batch, but a silent one may. A seal of one of its keys overtakes the batch, so that
     /// the next attempt to settle it learns the outcome.
     pub(super) fn rule_out(&mut self, job: Job, batch: &Arc<Batch>, cx: &mut Context<'_>) {
-        let (slot, subject) = (job.slot, Unsettled::Batch(Arc::clone(batch)));
+        let (slot, subject) = (job.slot, Unsettled(Arc::clone(batch)));
         // This takes six round trips, and so would each further batch that is declined while the owner is silent.
         self.attach_from(slot, cx.now.mono_ms + SILENT_MS);
         let run = if cx.owns(slot) { Run::seal(slot, &batch.writes[0].key, cx) } else { None };
@@ -191,12 +269,18 @@ impl BatchProposer<'_> {
         let seal = Job { level: Level::MAJORITY, kind: JobKind::Seal, clients: None, ..job };
         let question = self.question(&seal, &run, None, cx);
         // The end of the seal's job ends this back-off early.
-        let votes = Votes::expect(Members::new(), None, u8::MAX, cx);
+        let votes = Votes::pause(u8::MAX, cx);
         self.wait_in(Round { number: cx.next_request_id(), job, votes }, RoundPhase::Backoff(subject));
         let request = BatchRequest::Ask(Arc::clone(&question));
         self.begin_round(
             seal,
-            RoundPhase::Check(Check { run, question, rerun: Rerun::Now, attaches: false }),
+            RoundPhase::Check(Check {
+                run,
+                question,
+                rerun: Rerun::Now,
+                attaches: false,
+                differing: alloc::vec::Vec::new(),
+            }),
             request,
             cx,
         );
@@ -204,8 +288,10 @@ impl BatchProposer<'_> {
 
     /// A seal of the slot may have ended.
     pub(super) fn seal_ended(&mut self, slot: Slot) {
-        for (Round { job, votes, .. }, phase) in self.paxos.batches.rounds.values_mut() {
-            if job.slot == slot && job.is_unchecked() && matches!(phase, RoundPhase::Backoff(_)) {
+        for (_, (Round { job, votes, .. }, phase)) in
+            self.paxos.rounds.range_mut((slot, 0)..=(slot, u64::MAX))
+        {
+            if job.is_unchecked() && matches!(phase, RoundPhase::Backoff(_)) {
                 votes.until_ms = 0;
             }
         }

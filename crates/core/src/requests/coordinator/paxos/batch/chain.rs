@@ -16,7 +16,6 @@ use crate::{
     requests::coordinator::operation::{Operation, Operations},
 };
 use alloc::{collections::VecDeque, sync::Arc, vec::Vec};
-use bytes::Bytes;
 
 /// The batch at the head of a queue, until its first round ends.
 #[derive(Debug)]
@@ -70,11 +69,6 @@ impl Chain {
         self.proposed.as_ref().map(|it| it.batch.origin)
     }
 
-    /// Whether the owners hold a key for the tail.
-    pub(super) fn uses_key(&self, key: &Bytes) -> bool {
-        self.tail().is_some_and(|it| it.write_of(key).is_some() || it.reads.binary_search(key).is_ok())
-    }
-
     /// Whether the tail has waited long enough for a successor, or is of an earlier layout.
     pub(super) fn is_over(&self, cx: &Context<'_>) -> bool {
         self.tail.as_ref().is_some_and(|tail| {
@@ -107,6 +101,12 @@ impl Chain {
         if let Some(tail) = &mut self.tail {
             tail.is_announced = true;
         }
+    }
+
+    /// The batch at the head has left the fast path.
+    pub(super) fn note_expanded(&mut self, batch: &Arc<Batch>) {
+        let (batch, version) = (Arc::clone(batch), SlotVersion::default());
+        self.proposed = Some(Proposed { batch, is_attached: true, replaced: Vec::new(), version });
     }
 
     /// The first round of the batch at the head has failed.
@@ -149,7 +149,7 @@ impl Chain {
             tail.is_announced = true;
             let mut others = cx.other_owners(slot);
             others.retain(|owner| cx.liveness.is_up(*owner));
-            send(&others, (slot, 0), BatchRequest::Decided(tail.batch.origin), cx);
+            send(&others, (slot, 0), BatchRequest::Decided { origin: tail.batch.origin, is_last: false }, cx);
         }
     }
 

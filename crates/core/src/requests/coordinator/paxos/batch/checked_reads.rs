@@ -1,7 +1,7 @@
 //! The fast path of a namespace's reads: the proposer takes the records from its memory, and a slot check confirms them (rule R114).
 
 use super::{
-    BatchProposer,
+    Proposer,
     local_reads::OwnCopy,
     slot_checks::{CheckPlan, CheckedRead, OpenCheck, ReadTerms},
 };
@@ -32,11 +32,11 @@ pub struct CheckedGets<'a> {
     pub most_bytes: usize,
 }
 
-impl BatchProposer<'_> {
+impl Proposer<'_> {
     /// The check for reads that run now. They are ordered before the batch on which the owners vote.
     pub(super) fn plan_check(&mut self, terms: ReadTerms, cx: &mut Context<'_>) -> Option<CheckPlan> {
-        let undecided = self.paxos.batches.announce_chain(terms.slot, cx);
-        self.paxos.batches.checks.plan(terms, undecided, cx)
+        let undecided = self.paxos.announce_chain(terms.slot, cx);
+        self.paxos.checks.plan(terms, undecided, cx)
     }
 
     fn own_copy(
@@ -62,7 +62,7 @@ impl BatchProposer<'_> {
             if cx.owns(slot)
                 && let Some(plan) = self.plan_check(terms, cx)
             {
-                self.paxos.batches.checks.renew_lease(slot, plan, cx);
+                self.paxos.checks.renew_lease(slot, plan, cx);
             }
         }
     }
@@ -86,7 +86,7 @@ impl BatchProposer<'_> {
         };
         let Some(record) = copy.record(&request.key, cx) else { return false };
         let read = CheckedRead::One(ticket, Box::new((request.clone(), record)));
-        self.paxos.batches.checks.confirm(slot, plan, read, cx);
+        self.paxos.checks.confirm(slot, plan, read, cx);
         true
     }
 
@@ -111,7 +111,7 @@ impl BatchProposer<'_> {
         if uses::are_tracked(cx) {
             found.iter().for_each(|(key, _)| uses::note(slot, key, false, cx));
         }
-        self.paxos.batches.checks.confirm(slot, plan, CheckedRead::Values(ticket, found.len()), cx);
+        self.paxos.checks.confirm(slot, plan, CheckedRead::Values(ticket, found.len()), cx);
         Some(found)
     }
 
@@ -150,7 +150,7 @@ impl BatchProposer<'_> {
                     cx.queue_step(Step::ReadAgain(ticket, Box::new(Request { timeout_ms, ..found.0 })));
                 }
                 CheckedRead::Run(results) => {
-                    results.into_iter().for_each(|(op, _)| self.paxos.batches.reads.push(check.slot, op, cx))
+                    results.into_iter().for_each(|(op, _)| self.paxos.reads.push(check.slot, op, cx))
                 }
             }
         }

@@ -1,10 +1,12 @@
 //! Accept, commit and release of a batch (rule R52).
 
 use super::{
-    super::{attach::attached_number, commit::accepted, next_number},
-    BatchProposer,
-    round::{Check, Clients, Commit, Job, JobKind, Rerun, Round, RoundPhase, Votes, send},
+    Proposer,
+    attach::attached_number,
+    ballots::prepared_number,
+    round::{Check, Clients, Commit, Job, JobKind, Rerun, Round, RoundPhase, send},
     run::Run,
+    votes::{Miss, Votes},
 };
 use crate::{
     base::ids::{Actor, Dot, MemberNumber},
@@ -12,14 +14,15 @@ use crate::{
     limits::{BATCH_COMMIT_TRIES, LARGE_PATIENCE_MS, LATE_VOTE_BYTES, RELEASED_BATCHES},
     local::replica::{
         Context, Growth, Leases, ObservedSlots,
-        batch::{Unsettled, accept, answer, space_use},
+        batch::{Unsettled, accept, alone, answer, enter_own, space_use},
         decision::may_answer_early,
     },
     protocol::message::{Batch, BatchAnswer, BatchId, BatchRequest, KeysQuestion, Purpose},
     protocol::outbox::Action,
+    protocol::request::Ack,
     protocol::request::{Level, Outcome, Rejected},
     protocol::task::{Members, Task},
-    records::{slot::Slot, storage::SpaceUse},
+    records::{key::is_namespaced, slot::Slot, storage::SpaceUse},
     requests::coordinator::{
         operation::Origin,
         rmw::RmwResult,
@@ -44,7 +47,7 @@ impl Job {
         if has_space(self.slot, self.level, SpaceUse::Data, cx) {
             return false;
         }
-        let dot = Dot { actor: Actor::decider(cx.layout.epoch()), counter: next_number(ballot) };
+        let dot = Dot { actor: Actor::decider(cx.layout.epoch()), counter: prepared_number(ballot) };
         let (origin, watermark) =
             (BatchId { dot, proposer: cx.config.me }, check.question.watermarks.watermark);
         let (reads, writes) = check.run.proposal(dot.counter, watermark, Hlc::ZERO, cx);
@@ -92,7 +95,7 @@ impl Clients {
     }
 }
 
-impl BatchProposer<'_> {
+impl Proposer<'_> {
     /// The check of a run has succeeded: proposes its writes. This server votes first, over the same records, unless the batch is attached.
     pub(super) fn propose(&mut self, checked: Round, check: Check, ballot: u64, cx: &mut Context<'_>) {
         let Check { run, question, attaches, .. } = check;
@@ -102,7 +105,7 @@ impl BatchProposer<'_> {
         let (slot, me) = (job.slot, cx.config.me);
         // A request that has ended meanwhile was rejected, and must not take effect. One that would end before its answer can still be rejected.
         let rounds = if may_answer_early(slot, job.level, cx) { 1 } else { 2 };
-        let is_extended = run.results.first().is_some_and(|(op, _)| self.paxos.batches.large.has(*op));
+        let is_extended = run.results.first().is_some_and(|(op, _)| self.paxos.large.has(*op));
         let answer_ms = cx.now.mono_ms + if is_extended { round_ms / 2 } else { rounds * round_ms };
         let is_in_time = |op| {
             self.operations
@@ -117,7 +120,7 @@ impl BatchProposer<'_> {
         };
         let (meta, watermark) = (cx.slot_meta(slot), question.watermarks.watermark);
         let attached = if attaches { attached_number(ballot, slot, cx) } else { None };
-        let counter = attached.unwrap_or(next_number(ballot));
+        let counter = attached.unwrap_or(prepared_number(ballot));
         let dot = Dot { actor: Actor::decider(cx.layout.epoch()), counter };
         let (reads, writes) =
             run.proposal(dot.counter, watermark, clock.max(meta.fence.max(meta.time_floor).next()), cx);
@@ -169,13 +172,13 @@ impl BatchProposer<'_> {
                     BatchRequest::Offer { question: None, batch: compressed, reports_check: false };
             }
         }
-        self.take_clients(&mut job, run, cx);
+        self.take_clients(&mut job, run, &batch, cx);
         let owners = voters(slot, cx);
         let others: Members = owners.iter().copied().filter(|owner| *owner != me).collect();
         let number = cx.next_request_id();
         send(&others, (slot, number), first_request, cx);
         answer(me, (slot, number), lsn, BatchAnswer::ACCEPTED, cx);
-        let votes = Votes::expect(owners, Some(request), job.failures, cx).of_all_voters();
+        let votes = Votes::expect(owners, request, job.failures, cx).of_all_voters();
         self.wait_in(Round { number, job, votes }, RoundPhase::Accept(batch));
     }
 
@@ -184,9 +187,19 @@ impl BatchProposer<'_> {
         &mut self,
         job: &'j mut Job,
         run: Run,
+        batch: &Batch,
         cx: &mut Context<'_>,
     ) -> &'j mut Clients {
-        let (writers, results) = (run.writers(cx), run.results);
+        let (writers, mut results) = (run.writers(cx), run.results);
+        let is_alone = results.len() == 1;
+        for (op, result) in &mut results {
+            if let RmwResult::Written { write, is_last, .. } = result
+                && let Some(operation) = self.operations.get(*op).filter(|it| !is_namespaced(&it.key))
+            {
+                *write = batch.write_of(&operation.key).cloned();
+                *is_last = is_alone || write.as_ref().is_some_and(|it| !it.has_value());
+            }
+        }
         self.mark_proposed(job.slot, &results);
         let clients =
             job.clients.insert(Clients { results, writers, owners: Vec::new(), is_unchecked: false });
@@ -216,13 +229,16 @@ impl BatchProposer<'_> {
         cx: &mut Context<'_>,
     ) {
         if *answer == BatchAnswer::ACCEPTED {
-            round.votes.counted.push(from);
+            round.votes.count(from);
         } else if *answer == BatchAnswer::DECLINED && batch.predecessor.is_none() {
             // The owner lacks the base of a delta, or has declined the attached batch.
             round.votes.outstanding.push(from);
             send(&[from], (round.job.slot, round.number), BatchRequest::Accept(Arc::clone(&batch)), cx);
-        } else if !round.votes.may_succeed(&round.job, cx) {
-            return self.settle_later(round.job, Unsettled::Batch(batch), cx);
+        } else {
+            round.votes.miss(Miss::of_vote(answer, from, cx), &round.job, cx);
+            if !round.votes.can_meet(&round.job, cx) {
+                return self.settle_later(round.job, Unsettled(batch), cx);
+            }
         }
         if !round.has_quorum(cx) {
             return self.wait_in(round, RoundPhase::Accept(batch));
@@ -242,7 +258,7 @@ impl BatchProposer<'_> {
     pub(super) fn decided(&mut self, round: Round, batch: Arc<Batch>, cx: &mut Context<'_>) {
         assert!(round.has_quorum(cx) || cx.config.bug.is(Bug::AttachedWithFiveOwners), "a majority decides");
         let Round { number, mut job, mut votes } = round;
-        self.paxos.batches.decided += 1;
+        self.paxos.decided += 1;
         let (slot, may_hold): (_, Members) =
             (job.slot, votes.counted.iter().chain(&votes.outstanding).copied().collect());
         // The hints of a large batch would fill the links to the stand-ins. Anti-entropy brings its writes.
@@ -274,6 +290,9 @@ impl BatchProposer<'_> {
         {
             self.answer(clients.results, &votes.counted.iter().map(|it| accepted(*it, cx)).collect(), cx);
         }
+        if self.try_short_commit(&job, &batch, &votes.counted, cx) {
+            return self.free_queue(&mut job, cx);
+        }
         let can_follow = |owner: &MemberNumber| may_hold.contains(owner) || !cx.liveness.is_up(*owner);
         let may_continue = job.clients.is_none() && cx.other_owners(slot).iter().all(can_follow);
         let is_tail = job.kind == JobKind::HeadOfQueue && {
@@ -293,13 +312,38 @@ impl BatchProposer<'_> {
         }
         self.free_queue(&mut job, cx);
         votes.outstanding.retain(|owner| *owner != cx.config.me);
-        let rounds = self.paxos.batches.rounds.len();
+        let rounds = self.paxos.rounds.len();
         if !votes.outstanding.is_empty()
             && (rounds < RELEASED_BATCHES.get()
                 || rounds * (batch.bytes() + 1024 * batch.key_count()) < LATE_VOTE_BYTES.get())
         {
             self.wait_in(Round { number, job, votes }, RoundPhase::LateVote(batch));
         }
+    }
+
+    /// Ends an answered batch of one key without a release, if all owners that are up have accepted it (rule R122).
+    fn try_short_commit(
+        &mut self,
+        job: &Job,
+        batch: &Arc<Batch>,
+        accepted: &Members,
+        cx: &mut Context<'_>,
+    ) -> bool {
+        let (slot, origin, mut others) = (job.slot, batch.origin, cx.other_owners(job.slot));
+        others.retain(|owner| cx.liveness.is_up(*owner));
+        let is_done = batch.key_count() == 1
+            && job.kind == JobKind::HeadOfQueue
+            && job.clients.is_none()
+            && batch.dot() == origin.dot
+            && batch.predecessor.is_none()
+            && !self.queue(slot).chain.is_busy
+            && others.iter().all(|owner| accepted.contains(owner))
+            && enter_own(slot, batch, &[], cx);
+        if is_done {
+            alone::drop_entered(slot, origin, cx);
+            send(&others, (slot, 0), BatchRequest::Decided { origin, is_last: true }, cx);
+        }
+        is_done
     }
 
     /// Commits a batch of a chain that no successor has released.
@@ -337,7 +381,7 @@ impl BatchProposer<'_> {
         // Longer waits are for slow owners. Without links to a majority, the slot would still be waiting when they are back.
         let is_linked = cx.tally(slot, job.level, owners.iter().copied()) >= cx.needed(slot, job.level.need);
         let failures = if is_linked { job.failures } else { 0 };
-        let votes = Votes::expect(owners, Some(commit(Some(batch))), failures, cx).of_all_voters();
+        let votes = Votes::expect(owners, commit(Some(batch)), failures, cx).of_all_voters();
         self.wait_in(Round { number, job, votes }, RoundPhase::Commit(decision));
     }
 
@@ -368,7 +412,7 @@ impl BatchProposer<'_> {
         let Commit { batch, is_released, is_invalidated } = &mut commit;
         let (slot, origin, dot) = (job.slot, batch.origin, batch.dot());
         match *answer {
-            BatchAnswer::COMMITTED => votes.counted.push(from),
+            BatchAnswer::COMMITTED => votes.count(from),
             BatchAnswer::BATCH_MISSING => {
                 votes.outstanding.push(from);
                 self.stop_attaching(slot, from, cx);
@@ -376,7 +420,7 @@ impl BatchProposer<'_> {
                 send(&[from], (slot, number), commit, cx);
             }
             _ if !*is_released => {
-                votes.may_succeed(job, cx);
+                votes.miss(Miss::of(answer), job, cx);
                 // Nobody can propose a predecessor again. If a write fence keeps its writes out, only records can bring them.
                 if job.kind == JobKind::Predecessor
                     && from != cx.config.me
@@ -417,17 +461,26 @@ impl BatchProposer<'_> {
             self.free_queue(job, cx);
         }
         // A slow owner may still ask for the batch, but must not make this server keep many.
-        let kept = self.paxos.batches.released_commits();
-        let may_stay = || {
-            kept.clone().count() < RELEASED_BATCHES.get()
-                && !(is_large(batch, cx) && kept.clone().any(|it| is_large(it, cx)))
-        };
-        let stays = !*is_released || job.clients.is_some() || !votes.outstanding.is_empty() && may_stay();
-        drop(kept);
+        let (id, is_large, kept) = ((slot, number), is_large(batch, cx), &mut self.paxos.kept);
+        let is_kept = kept.iter().any(|(other, _)| *other == id);
+        let may_be_kept =
+            kept.len() < RELEASED_BATCHES.get() && !(is_large && kept.iter().any(|(_, is_large)| *is_large));
+        let is_done = *is_released && job.clients.is_none();
+        let stays = !is_done || !votes.outstanding.is_empty() && (is_kept || may_be_kept);
+        if is_kept && !stays {
+            kept.retain(|(other, _)| *other != id);
+        } else if is_done && stays && !is_kept {
+            kept.push((id, is_large));
+        }
         if stays {
             self.wait_in(round, RoundPhase::Commit(commit));
         }
     }
+}
+
+/// The acknowledgement of an owner that has accepted or committed a batch.
+pub(super) fn accepted(member: MemberNumber, cx: &Context<'_>) -> Ack {
+    Ack { member, owner: true, durable: cx.answers_are_durable() }
 }
 
 /// Whether every read finds a batch as soon as it is decided, and not only after its commit.

@@ -1,6 +1,6 @@
 //! Active expiry: in an observed namespace, the proposer decides each expiry without waiting for a read (rule R104).
 
-use super::{BatchProposer, reclaim::is_proposer};
+use super::{Proposer, reclaim::is_proposer};
 use crate::{
     Knob,
     base::ids::MemberNumber,
@@ -56,7 +56,7 @@ impl ActiveExpiry {
     }
 
     /// Time passed.
-    pub(crate) fn tick(&mut self, mut proposer: BatchProposer<'_>, cx: &mut Context<'_>) {
+    pub(crate) fn tick(&mut self, mut proposer: Proposer<'_>, cx: &mut Context<'_>) {
         self.requests.retain(|_, op| proposer.operations.get(*op).is_some());
         self.answers = 0;
         for slot in ObservedSlots::tick(cx) {

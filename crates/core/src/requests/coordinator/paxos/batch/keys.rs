@@ -7,7 +7,7 @@ use super::{
 use crate::{
     base::ids::{Dot, Lsn},
     bug::Bug,
-    changes::change::{Changed, Channel, Conditions, Effect, Entry, KeyHistory, Target, Unavailable, View},
+    changes::change::{Channel, Effect, Entry, KeyHistory, Unavailable, View},
     changes::events::{EventClass, EventFlags, Messages},
     changes::flush::{DatabaseSet, FlushMarker},
     changes::pages::{PageId, generation_of, names},
@@ -17,12 +17,9 @@ use crate::{
         quota::{Demand, Fit, RunUsage},
     },
     records::key::{self, StoredKey},
-    records::version::{Kind, Record, Retries, RetryStatus, RetryToken, Version},
+    records::version::{Kind, Record, Retries, Version},
     records::{slot::Slot, storage::LoadError},
-    requests::coordinator::rmw::{
-        RmwResult,
-        request::{PublishingResult, look_up_token},
-    },
+    requests::coordinator::rmw::{RmwResult, request::PublishingResult},
 };
 use alloc::{
     collections::{BTreeMap, BTreeSet, btree_map},
@@ -117,7 +114,7 @@ pub(super) struct Keys<'a, 'b> {
     pub(super) expires_ms: u64,
     pub(super) usage: RunUsage,
     pub(super) flushes: Option<RunFlushes>,
-    events: EventFlags,
+    pub(super) events: EventFlags,
     /// Of the present request.
     pub(super) messages: Messages,
     /// How many keys of clients it has found expired.
@@ -160,7 +157,7 @@ impl<'a, 'b> Keys<'a, 'b> {
     }
 
     /// Like [`Keys::state`], for a caller that changes the state.
-    fn state_to_change(&mut self, key: &Bytes) -> Result<&mut KeyState, Unavailable> {
+    pub(super) fn state_to_change(&mut self, key: &Bytes) -> Result<&mut KeyState, Unavailable> {
         self.include(key, StateAccess::Change, ValueNeed::Required)
     }
 
@@ -273,7 +270,7 @@ impl<'a, 'b> Keys<'a, 'b> {
         self.write_as(0, key, effect)
     }
 
-    fn write_as(&mut self, writer: u64, key: &Bytes, effect: Effect) -> Result<(), Unavailable> {
+    pub(super) fn write_as(&mut self, writer: u64, key: &Bytes, effect: Effect) -> Result<(), Unavailable> {
         let value = match effect {
             Effect::None => return Ok(()),
             Effect::Set(entry) => Some(entry),
@@ -290,7 +287,7 @@ impl<'a, 'b> Keys<'a, 'b> {
     }
 
     /// Evicts keys so that the effects of a change fit into their namespace (rule R65). Returns the answer if they do not fit.
-    fn make_room<'e>(
+    pub(super) fn make_room<'e>(
         &mut self,
         change: &Bytes,
         effects: impl Iterator<Item = (&'e Bytes, &'e Effect)>,
@@ -350,12 +347,16 @@ impl<'a, 'b> Keys<'a, 'b> {
                 if let Effect::Set(it) = &effect { Some(it.expires_ms.is_some()) } else { None },
             );
         }
-        self.write(key, effect).map(|()| RmwResult::Deleted(existed))
+        self.write(key, effect).map(|()| RmwResult::written(existed))
     }
 
     /// Begins the flush that a change of `anchor` requests. Returns the marker as it was.
     #[cold]
-    fn begin_flush(&mut self, anchor: &Bytes, request: &Effect) -> Result<RunFlushes, Unavailable> {
+    pub(super) fn begin_flush(
+        &mut self,
+        anchor: &Bytes,
+        request: &Effect,
+    ) -> Result<RunFlushes, Unavailable> {
         // Only the first request of a run is never rolled back.
         self.source.is_over_budget |= self.undo.is_some();
         if self.source.is_over_budget {
@@ -371,7 +372,7 @@ impl<'a, 'b> Keys<'a, 'b> {
     }
 
     /// The marker has changed before the first write of the run.
-    fn apply_marker(&mut self) {
+    pub(super) fn apply_marker(&mut self) {
         let Keys { used, flushes: Some(flushes), source, .. } = self else { return };
         for (key, state) in used {
             state.is_flushed = flushes.deletes(key, &state.record);
@@ -532,52 +533,4 @@ impl View for RefCell<Keys<'_, '_>> {
         };
         Ok(keys.source.value(record))
     }
-}
-
-/// Applies a change, unless its retry token shows that it has taken effect.
-pub(super) fn apply(
-    keys: &RefCell<Keys<'_, '_>>,
-    key: &Bytes,
-    (change, token): (&Bytes, Option<RetryToken>),
-) -> Result<RmwResult, Unavailable> {
-    let (function, conditions, watermark) = {
-        let Source { cx, slot, .. } = &keys.borrow().source;
-        (
-            cx.config.apply,
-            Conditions { events: keys.borrow().events, ..cx.conditions() },
-            cx.watermarks(*slot).watermark,
-        )
-    };
-    let KeyState { value: old, retries, .. } = keys.borrow_mut().state(key)?.clone();
-    match token.map_or(RetryStatus::New, |token| look_up_token(retries.as_deref(), token, watermark)) {
-        RetryStatus::New => {}
-        RetryStatus::Before(ended) => return Ok(ended.into()),
-        RetryStatus::Forgotten => return Ok(RmwResult::Unclear),
-    }
-    let Changed { effect, mut others, reply, unstored_bytes, messages, writer } =
-        function(change, Target { key, old: old.as_ref(), others: keys }, conditions);
-    let keys = &mut *keys.borrow_mut();
-    let flush = others.iter().position(|(key, _)| key::is_flush_marker(key));
-    let unflushed = flush.map(|at| keys.begin_flush(key, &others.remove(at).1)).transpose()?;
-    let effects = others.iter().map(|(key, effect)| (key, effect)).chain([(key, &effect)]);
-    // The sharded keyspace has temporary keys in the same slot.
-    let effects = effects.filter(|(other, _)| key::is_namespaced(key) || !key::is_temporary(other));
-    if let Some(refusal) = keys.make_room(change, effects)? {
-        if unflushed.is_some() {
-            keys.flushes = unflushed;
-            keys.apply_marker();
-        }
-        return Ok(RmwResult::Reply(refusal));
-    }
-    let effects = others.into_iter().chain([(key.clone(), effect)]);
-    effects.map(|(key, effect)| keys.write_as(writer, &key, effect)).fold(Ok(()), Result::and)?;
-    if let Some(token) = token {
-        let state = keys.state_to_change(key)?;
-        let retries = Retries::to_change(&mut state.retries);
-        retries.note(token, &reply.slice(unstored_bytes..), conditions.wall_ms);
-        state.is_pinned = true;
-    }
-    keys.source.work += reply.len();
-    keys.messages.append(messages);
-    Ok(RmwResult::Reply(reply))
 }

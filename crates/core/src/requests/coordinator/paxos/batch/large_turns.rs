@@ -15,7 +15,6 @@ use crate::{
     records::{slot::Slot, storage::Refusal},
     requests::coordinator::{
         operation::{Operation, OperationKind, Operations, Origin},
-        rmw::Phase,
         roles::reserved_for,
     },
 };
@@ -140,10 +139,7 @@ fn is_extendable(operation: &Operation) -> bool {
 
 fn needs_extension(operation: &Operation, now_ms: u64) -> bool {
     let OperationKind::Rmw(rmw) = &operation.kind else { return false };
-    let most_ms = match rmw.phase {
-        Phase::InSlotQueue { is_proposed: true } => MAX_TIMEOUT_MS - LARGE_EXTENSION_MS,
-        _ => LARGE_WAIT_MS,
-    };
+    let most_ms = if rmw.is_proposed { MAX_TIMEOUT_MS - LARGE_EXTENSION_MS } else { LARGE_WAIT_MS };
     // A server that has forwarded the request must hear of the extension before it gives up.
     (now_ms + 1..now_ms + LARGE_EXTENSION_MS * 3 / 4).contains(&operation.deadline_ms)
         && is_extendable(operation)

@@ -27,7 +27,10 @@
 //! | `pace` | throttling of the sweep and the reclaim |
 //! | `renames` | the search for unfinished renames across slots |
 
+mod alone;
+mod apply;
 mod attach;
+mod ballots;
 mod chain;
 mod check;
 mod checked_reads;
@@ -50,7 +53,9 @@ mod settle;
 mod slot_checks;
 mod source;
 mod sweep;
+mod votes;
 
+pub use attach::AttachedStats;
 pub use checked_reads::CheckedGets;
 pub(crate) use expire::ActiveExpiry;
 pub use local_reads::LeaseObstacle;
@@ -60,12 +65,12 @@ pub(crate) use renames::IntentFinder;
 pub use slot_checks::SlotCheckStats;
 pub(crate) use sweep::PageSweep;
 
-use super::Paxos;
+use super::wake::WakeNotes;
 use crate::{
     base::ids::MemberNumber,
     bug::Bug,
     local::replica::{Context, batch},
-    protocol::message::{Batch, BatchAnswer, BatchRequest},
+    protocol::message::{BatchAnswer, BatchRequest},
     protocol::task::Members,
     records::slot::Slot,
     requests::coordinator::roles::duty_holder,
@@ -79,46 +84,47 @@ use alloc::{
     vec::Vec,
 };
 use queue::SlotQueue;
-use round::{Check, Commit, Inquiry, Job, Round, RoundPhase, SettleStep, Votes, send};
+use round::{Check, Commit, Inquiry, Job, Round, RoundId, RoundPhase, SettleStep, send};
+use votes::Votes;
 
-/// The state of the proposer of batches in one shard.
+/// The state of the proposer in one shard.
 #[derive(Debug, Default)]
-pub(super) struct Batches {
+pub(crate) struct Paxos {
+    lone: alone::LoneBatches,
     /// Only slots with requests, or with a batch that is not released, have a queue.
     queues: BTreeMap<Slot, SlotQueue>,
-    /// By the number in their messages. A queue has one round, and each held proposal at most one.
-    rounds: BTreeMap<u64, (Round, RoundPhase)>,
+    /// By their slot, and the number in their messages. A queue has one round, and each held proposal at most one.
+    rounds: BTreeMap<RoundId, (Round, RoundPhase)>,
+    /// The rounds that are only kept for slow owners, each with whether its batch is large. Those that have ended are removed at the next tick.
+    kept: Vec<(RoundId, bool)>,
     /// Rounds, each with an owner that has lacked the layout, and when to ask that owner again, in monotonic milliseconds.
-    lagging: BTreeMap<(u64, MemberNumber), u64>,
+    lagging: BTreeMap<(RoundId, MemberNumber), u64>,
     /// Slots whose usual proposer has refused its vote. It may be unable to propose too, so this server sweeps them.
     refused_by_proposer: BTreeSet<Slot>,
     large: large_turns::LargeTurns,
     pub(super) reads: reads::ParallelReads,
-    pub(super) checks: slot_checks::SlotChecks,
+    pub(crate) checks: slot_checks::SlotChecks,
     /// The longest time that a run has reported since the last tick, in milliseconds.
     longest_run_ms: u64,
     /// Nothing runs during the votes before this time, because a slow run would delay their decision. In monotonic milliseconds.
     runs_early_from_ms: u64,
     /// How many batches this server has decided as their proposer.
-    pub(super) decided: u64,
+    pub(crate) decided: u64,
+    pub(crate) attached: AttachedStats,
+    ballots: ballots::Ballots,
+    second_owner: attach::SecondOwner,
+    pub(super) wake_notes: WakeNotes,
 }
 
-impl Batches {
+impl Paxos {
     /// Whether a large change of a slot waits or runs here.
     pub(super) fn has_large_change(&self, slot: Slot) -> bool {
         self.large.has_slot(slot)
     }
 
-    /// The commits that are only kept for slow owners.
-    fn released_commits(&self) -> impl Iterator<Item = &Batch> + Clone {
-        self.rounds.values().filter_map(|(_, phase)| match phase {
-            RoundPhase::Commit(Commit { batch, is_released: true, .. }) => Some(&**batch),
-            _ => None,
-        })
-    }
-
-    pub(super) fn has_work(&self) -> bool {
+    pub(crate) fn has_work(&self) -> bool {
         !self.queues.is_empty()
+            || !self.lone.is_empty()
             || !self.rounds.is_empty()
             || !self.large.is_empty()
             || !self.reads.is_empty()
@@ -126,24 +132,24 @@ impl Batches {
     }
 }
 
-/// The proposer of batches. It borrows the state of Paxos, and the operations.
-pub(crate) struct BatchProposer<'a> {
-    pub(super) paxos: &'a mut Paxos,
-    pub(super) operations: &'a mut Operations,
+/// The proposer. It borrows its own state, and the operations.
+pub(crate) struct Proposer<'a> {
+    pub(crate) paxos: &'a mut Paxos,
+    pub(crate) operations: &'a mut Operations,
 }
 
-impl BatchProposer<'_> {
+impl Proposer<'_> {
     /// Sends a request to all voters.
     fn begin_round(&mut self, job: Job, phase: RoundPhase, request: BatchRequest, cx: &mut Context<'_>) {
         let attaches = matches!(phase, RoundPhase::Check(Check { attaches: true, .. }));
         let number = cx.next_request_id();
         let owners = if attaches { Members::from(&[cx.config.me]) } else { voters(job.slot, cx) };
         send(&owners, (job.slot, number), request.clone(), cx);
-        let mut votes = Votes::expect(owners, Some(request), job.failures, cx);
+        let mut votes = Votes::expect(owners, request, job.failures, cx);
         if !attaches {
             votes = votes.of_all_voters();
             if !votes.can_meet(&job, cx) {
-                votes.until_ms = round::backoff_end_ms(job.failures, cx);
+                votes.until_ms = votes::backoff_end_ms(job.failures, cx);
             }
         }
         self.wait_in(Round { number, job, votes }, phase);
@@ -151,7 +157,7 @@ impl BatchProposer<'_> {
 
     /// Keeps a round until its next answer or its timeout.
     fn wait_in(&mut self, round: Round, phase: RoundPhase) {
-        let other = self.paxos.batches.rounds.insert(round.number, (round, phase));
+        let other = self.paxos.rounds.insert((round.job.slot, round.number), (round, phase));
         assert!(other.is_none(), "a round is in one phase");
     }
 
@@ -163,14 +169,8 @@ impl BatchProposer<'_> {
     }
 
     /// Notes whether the usual proposer of a slot votes. Its answer may come after the end of the round.
-    pub(crate) fn note_voter(
-        &mut self,
-        slot: Slot,
-        from: MemberNumber,
-        answer: &BatchAnswer,
-        cx: &Context<'_>,
-    ) {
-        let slots = &mut self.paxos.batches.refused_by_proposer;
+    fn note_voter(&mut self, slot: Slot, from: MemberNumber, answer: &BatchAnswer, cx: &Context<'_>) {
+        let slots = &mut self.paxos.refused_by_proposer;
         match answer {
             _ if duty_holder(slot, cx) != Some(from) => {}
             BatchAnswer::Refused => _ = slots.insert(slot),
@@ -180,25 +180,50 @@ impl BatchProposer<'_> {
     }
 
     /// An owner has answered a round, or will not answer, which counts as [`BatchAnswer::Refused`].
+    #[inline]
     pub(crate) fn answered(
         &mut self,
-        number: u64,
+        id: RoundId,
         from: MemberNumber,
         answer: BatchAnswer,
         cx: &mut Context<'_>,
     ) {
-        let rounds = &mut self.paxos.batches.rounds;
-        if !rounds.get(&number).is_some_and(|(round, _)| round.votes.outstanding.contains(&from)) {
-            return match self.paxos.batches.checks.answered(number, from, &answer, cx) {
-                Some((check, true)) => self.check_confirmed(check, from, cx),
-                Some((check, false)) => self.check_refused(check, cx),
-                None => {
-                    let ended = self.paxos.batches.reads.answered(number, from, &answer, cx);
-                    self.end_reads(ended, cx)
-                }
-            };
+        if self.paxos.lone.is_round(id) {
+            if matches!(answer, BatchAnswer::Stored) && self.lone_accepted(id.0, from, cx) {
+                return;
+            }
+            self.expand(id.0, cx);
         }
-        let (mut round, phase) = rounds.remove(&number).expect("it was just found");
+        if from != cx.config.me && matches!(answer, BatchAnswer::Refused | BatchAnswer::Report(_)) {
+            self.note_voter(id.0, from, &answer, cx);
+        }
+        match self.paxos.rounds.get(&id).is_some_and(|(round, _)| round.votes.outstanding.contains(&from)) {
+            true => self.round_answered(id, from, answer, cx),
+            false => self.reads_answered(id.1, from, &answer, cx),
+        }
+    }
+
+    /// Counts an answer to a slot check, or to the check of reads.
+    fn reads_answered(
+        &mut self,
+        number: u64,
+        from: MemberNumber,
+        answer: &BatchAnswer,
+        cx: &mut Context<'_>,
+    ) {
+        match self.paxos.checks.answered(number, from, answer, cx) {
+            Some((check, true)) => self.check_confirmed(check, from, cx),
+            Some((check, false)) => self.check_refused(check, cx),
+            None => {
+                let ended = self.paxos.reads.answered(number, from, answer, cx);
+                self.end_reads(ended, cx)
+            }
+        }
+    }
+
+    /// Counts an answer that a round waits for.
+    fn round_answered(&mut self, id: RoundId, from: MemberNumber, answer: BatchAnswer, cx: &mut Context<'_>) {
+        let (mut round, phase) = self.paxos.rounds.remove(&id).expect("the caller has found it");
         if answer == BatchAnswer::Checked && !cx.config.bug.is(Bug::CheckCountsAsVote) {
             return self.checked_early(round, phase, cx);
         }
@@ -206,9 +231,6 @@ impl BatchProposer<'_> {
         round.votes.outstanding.retain(|member| *member != from);
         if let BatchAnswer::Preempted { number } = answer {
             round.job.preempted = round.job.preempted.max(number);
-            round.votes.is_preempted = true;
-        } else if answer == BatchAnswer::Refused && from != cx.config.me && phase.is_prepare_or_accept() {
-            round.votes.note_refusal(from, cx);
         }
         match phase {
             RoundPhase::Check(check) => self.check_answered(round, check, from, answer, cx),
@@ -223,21 +245,22 @@ impl BatchProposer<'_> {
     }
 
     /// An owner has refused a message about a slot, because it has an older layout. It fetches the newer one at once.
-    pub(crate) fn owner_lags(&mut self, slot: Slot, owner: MemberNumber, cx: &Context<'_>) {
-        let Batches { rounds, lagging, .. } = &mut self.paxos.batches;
-        for (number, (round, _)) in rounds.iter().filter(|(_, (round, _))| round.job.slot == slot) {
-            lagging.entry((*number, owner)).or_insert(round.votes.ask_again_ms(cx));
+    pub(crate) fn owner_lags(&mut self, slot: Slot, owner: MemberNumber, cx: &mut Context<'_>) {
+        self.expand(slot, cx);
+        for id in self.select_in(slot, |_, _| true) {
+            let due_ms = self.paxos.rounds[&id].0.votes.ask_again_ms(cx);
+            self.paxos.lagging.entry((id, owner)).or_insert(due_ms);
         }
     }
 
     /// The time of a round is over: repeats its request if the answers are still needed.
-    fn round_overdue(&mut self, number: u64, cx: &mut Context<'_>) {
-        let Some((mut round, phase)) = self.paxos.batches.rounds.remove(&number) else { return };
+    fn round_overdue(&mut self, id: RoundId, cx: &mut Context<'_>) {
+        let Some((mut round, phase)) = self.paxos.rounds.remove(&id) else { return };
         let is_awaited = self.has_clients(&round.job);
         let is_needed = match phase {
             RoundPhase::Accept(batch) if round.has_quorum(cx) => return self.decided(round, batch, cx),
             RoundPhase::Attached(attachment) if !round.votes.counted.is_empty() => {
-                self.paxos.deferred_votes.pause(cx.now.mono_ms);
+                self.paxos.second_owner.pause(cx.now.mono_ms);
                 return self.vote_last(round, attachment.batch, cx);
             }
             RoundPhase::Commit(Commit { is_released: true, .. }) => is_awaited,
@@ -246,7 +269,7 @@ impl BatchProposer<'_> {
             RoundPhase::Check(_) => reaches_majority(round.job.slot, round.job.level, cx).is_ok(),
             _ => true,
         };
-        if is_needed && round.votes.repeat(number, &round.job, is_awaited, cx) {
+        if is_needed && round.votes.repeat(id.1, &round.job, is_awaited, cx) {
             self.wait_in(round, phase);
         } else {
             self.round_failed(round.job, phase, cx);
@@ -261,54 +284,66 @@ impl BatchProposer<'_> {
             RoundPhase::Attached(attachment) => self.attached_failed(job, attachment, cx),
             RoundPhase::LateVote(_) => {}
             RoundPhase::Backoff(subject) => self.settle(job, subject, cx),
-            RoundPhase::Accept(batch) => self.settle_later(job, batch::Unsettled::Batch(batch), cx),
+            RoundPhase::Accept(batch) => self.settle_later(job, batch::Unsettled(batch), cx),
             RoundPhase::Inquiry(inquiry) => self.settle_later(job, inquiry.step.subject().clone(), cx),
             RoundPhase::Join { fetch, .. } => self.settle_later(job, fetch.subject, cx),
         }
     }
 
-    /// The numbers of the rounds that `is_selected` selects.
-    fn select(&self, is_selected: impl Fn(&Round, &RoundPhase) -> bool) -> Vec<u64> {
-        let rounds = self.paxos.batches.rounds.values();
-        rounds.filter(|(round, phase)| is_selected(round, phase)).map(|(round, _)| round.number).collect()
+    /// The rounds that `is_selected` selects.
+    fn select(&self, is_selected: impl Fn(&Round, &RoundPhase) -> bool) -> Vec<RoundId> {
+        self.paxos
+            .rounds
+            .iter()
+            .filter(|(_, (round, phase))| is_selected(round, phase))
+            .map(|(id, _)| *id)
+            .collect()
+    }
+
+    /// The same among the rounds of a slot.
+    fn select_in(&self, slot: Slot, is_selected: impl Fn(&Round, &RoundPhase) -> bool) -> Vec<RoundId> {
+        let rounds = self.paxos.rounds.range((slot, 0)..=(slot, u64::MAX));
+        rounds.filter(|(_, (round, phase))| is_selected(round, phase)).map(|(id, _)| *id).collect()
     }
 
     /// Time passed.
     pub(crate) fn tick(&mut self, cx: &mut Context<'_>) {
         let now_ms = cx.now.mono_ms;
-        let Batches { rounds, lagging, .. } = &mut self.paxos.batches;
-        lagging.retain(|&(number, owner), due_ms| {
-            let Some((round, _)) = rounds.get(&number) else { return false };
+        self.paxos.second_owner.tick(cx);
+        self.paxos.wake_notes.tick(cx);
+        self.lone_tick(cx);
+        let Paxos { rounds, lagging, kept, .. } = &mut *self.paxos;
+        kept.retain(|(id, _)| rounds.contains_key(id));
+        lagging.retain(|&(id, owner), due_ms| {
+            let Some((round, _)) = rounds.get(&id) else { return false };
             if *due_ms <= now_ms {
-                round.votes.ask_again(owner, (round.job.slot, number), cx);
+                round.votes.ask_again(owner, id, cx);
             }
             *due_ms > now_ms
         });
         // A fetch blocks its slot while it waits for a silent owner. Once its requests have ended, a majority is enough.
-        for number in self.select(|_, phase| {
+        for id in self.select(|_, phase| {
             matches!(phase, RoundPhase::Inquiry(Inquiry { step: SettleStep::Fetch(_), .. }))
         }) {
-            if let Some((round, RoundPhase::Inquiry(inquiry))) = self.paxos.batches.rounds.remove(&number) {
+            if let Some((round, RoundPhase::Inquiry(inquiry))) = self.paxos.rounds.remove(&id) {
                 self.evaluate_reports(round, inquiry, cx);
             }
         }
-        for number in self
+        for id in self
             .select(|round, _| round.votes.until_ms <= now_ms || round.votes.awaits_straggler(&round.job, cx))
         {
-            self.round_overdue(number, cx);
+            self.round_overdue(id, cx);
         }
-        for (round, _) in
-            self.paxos.batches.rounds.values_mut().filter(|(_, phase)| phase.is_prepare_or_accept())
-        {
+        for (round, _) in self.paxos.rounds.values_mut() {
             round.votes.retry_refusals((round.job.slot, round.number), cx);
         }
         for (slot, subject) in batch::tick(cx) {
             self.settle_held(slot, subject, cx);
         }
         for (number, silent) in
-            [self.paxos.batches.checks.tick(cx), self.paxos.batches.reads.tick(self.operations, cx)].concat()
+            [self.paxos.checks.tick(cx), self.paxos.reads.tick(self.operations, cx)].concat()
         {
-            self.answered(number, silent, BatchAnswer::Refused, cx);
+            self.reads_answered(number, silent, &BatchAnswer::Refused, cx);
         }
         self.renew_leases(cx);
         self.renew_reservations(cx);
@@ -318,12 +353,8 @@ impl BatchProposer<'_> {
     /// The disk has returned all records that batches of a slot have asked for.
     pub(crate) fn slot_loaded(&mut self, slot: Slot, cx: &mut Context<'_>) {
         batch::serve(slot, cx);
-        for number in
-            self.select(|round, phase| round.job.slot == slot && matches!(phase, RoundPhase::Join { .. }))
-        {
-            if let Some((round, RoundPhase::Join { fetch, records })) =
-                self.paxos.batches.rounds.remove(&number)
-            {
+        for id in self.select_in(slot, |_, phase| matches!(phase, RoundPhase::Join { .. })) {
+            if let Some((round, RoundPhase::Join { fetch, records })) = self.paxos.rounds.remove(&id) {
                 self.join(round.job, fetch, records, cx);
             }
         }
@@ -332,18 +363,22 @@ impl BatchProposer<'_> {
 
     /// The link to a peer went down.
     pub(crate) fn peer_lost(&mut self, peer: MemberNumber, cx: &mut Context<'_>) {
-        let checks = self.paxos.batches.checks.all().into_iter().map(|(number, _)| number);
-        for number in self.paxos.batches.rounds.keys().copied().chain(checks).collect::<Vec<_>>() {
-            self.answered(number, peer, BatchAnswer::Refused, cx);
+        self.expand_all(cx);
+        for id in self.select(|round, _| round.votes.outstanding.contains(&peer)) {
+            self.answered(id, peer, BatchAnswer::Refused, cx);
+        }
+        for (number, _) in self.paxos.checks.all() {
+            self.reads_answered(number, peer, &BatchAnswer::Refused, cx);
         }
     }
 
     /// A new layout is valid. Answers under the old one do not count (rule R24).
     pub(crate) fn layout_changed(&mut self, cx: &mut Context<'_>) {
-        for (number, owner) in self.paxos.batches.checks.all() {
-            self.answered(number, owner, BatchAnswer::Refused, cx);
+        for (number, owner) in self.paxos.checks.all() {
+            self.reads_answered(number, owner, &BatchAnswer::Refused, cx);
         }
-        for (mut round, phase) in core::mem::take(&mut self.paxos.batches.rounds).into_values() {
+        self.expand_all(cx);
+        for (mut round, phase) in core::mem::take(&mut self.paxos.rounds).into_values() {
             let job = &mut round.job;
             job.level = roles::level(job.level, job.slot, cx);
             job.failures = 0;

@@ -1,15 +1,15 @@
-//! The queue of a slot (rule R49).
+//! The queue of a slot: its read-modify-writes that are not proposed yet, in order of arrival (rule R49).
 //!
-//! A request moves here from the queue of its key when it turns out to need other keys. While the queue exists, all new changes of the slot
-//! join it, so that a busy hash tag does not compete with itself. Deletes and checked writes stay with their keys, and take turns with it.
+//! The owners vote on one batch of a slot at a time. The requests that arrive meanwhile share the next one.
 
 use super::{
-    BatchProposer, Batches,
+    Paxos, Proposer,
     chain::Chain,
     delay::CommitDelay,
-    round::{Check, Job, JobKind, Rerun, Round, RoundPhase, Votes, backoff_end_ms},
+    round::{Check, Job, JobKind, Rerun, Round, RoundPhase},
     run::{Run, RunMode},
     source::NotRun,
+    votes::{Votes, backoff_end_ms},
 };
 use crate::{
     base::{ids::MemberNumber, small_sort::SmallSort},
@@ -23,24 +23,19 @@ use crate::{
         batch::{Settlers, confirms_own, is_loading},
         quota::Quotas,
     },
-    protocol::message::{BatchId, BatchRequest, KeysQuestion, OpId},
-    protocol::request::{Acks, Level, Outcome, Rejected, WriteAnswer},
+    protocol::message::{Batch, KeysReport},
+    protocol::message::{BatchId, BatchRequest, OpId},
+    protocol::request::{Acks, Level, Outcome, Rejected},
     protocol::task::Step,
-    records::{slot::Slot, storage::Refusal, version::Token},
+    records::key::is_namespaced,
+    records::{slot::Slot, storage::Refusal},
     requests::coordinator::{
         failover::has_other_proposer,
-        operation::{Operation, Operations, Origin},
-        rmw::{Phase, Results, RmwResult},
+        rmw::{Results, RmwResult},
         roles::{duty_holder, reaches_majority},
     },
-    time::hlc::Hlc,
 };
-use alloc::{
-    collections::{BTreeSet, VecDeque},
-    sync::Arc,
-    vec::Vec,
-};
-use bytes::Bytes;
+use alloc::{collections::VecDeque, sync::Arc, vec::Vec};
 
 /// What the queue of a slot is doing.
 #[derive(Debug, Default)]
@@ -48,36 +43,15 @@ enum QueueState {
     /// The next run may begin.
     #[default]
     Idle,
-    /// The next batch waits for keys that have a round of their own in progress. Further requests of these keys wait for the batch.
-    Yielding {
-        /// In order.
-        keys: Vec<Bytes>,
-        /// Monotonic milliseconds.
-        since_ms: u64,
-    },
-    /// A job of the kind [`JobKind::HeadOfQueue`] works on the keys of this question.
-    InProgress(Arc<KeysQuestion>),
+    /// A job of the kind [`JobKind::HeadOfQueue`] has the first requests.
+    InProgress,
     /// A job of that kind commits the last batch of a chain.
     EndingChain(BatchId),
 }
 
 impl QueueState {
     fn is_in_progress(&self) -> bool {
-        matches!(self, QueueState::InProgress(_) | QueueState::EndingChain(_))
-    }
-
-    fn yields_to(&self, key: &Bytes) -> bool {
-        matches!(self, QueueState::Yielding { keys, .. } if keys.binary_search(key).is_ok())
-    }
-
-    /// Whether the present or the next batch uses a key.
-    fn uses_key(&self, key: &Bytes) -> bool {
-        match self {
-            QueueState::InProgress(question) => {
-                question.keys.binary_search_by(|(other, _)| other.cmp(key)).is_ok()
-            }
-            _ => self.yields_to(key),
-        }
+        matches!(self, QueueState::InProgress | QueueState::EndingChain(_))
     }
 }
 
@@ -111,8 +85,6 @@ pub(super) struct SlotQueue {
     state: QueueState,
     pub(super) chain: Chain,
     pub(super) delay: CommitDelay,
-    /// Keys whose own requests wait for the batch in progress.
-    deferred_keys: BTreeSet<Bytes>,
     limit: RunLimit,
     /// No run begins before this time, in monotonic milliseconds.
     from_ms: u64,
@@ -120,6 +92,8 @@ pub(super) struct SlotQueue {
     attaches_from_ms: u64,
     /// How many runs in a row have lacked records.
     loads: u8,
+    /// Owners have reported other records for keys that take plain writes, and no check has found equal ones since (rule R37).
+    is_contested: bool,
     failures: u8,
     preempted: u64,
 }
@@ -127,19 +101,31 @@ pub(super) struct SlotQueue {
 impl SlotQueue {
     /// Whether the other owners probably have this server's records.
     pub(super) fn are_owners_in_sync(&self, now_ms: u64) -> bool {
-        self.failures == 0 && self.attaches_from_ms <= now_ms
+        self.failures == 0 && !self.is_contested && self.attaches_from_ms <= now_ms
+    }
+
+    /// The requests that wait.
+    pub(super) fn requests(&self) -> impl Iterator<Item = OpId> {
+        self.waiting.iter().copied()
+    }
+
+    /// A batch has left the fast path.
+    pub(super) fn begin_expanded(&mut self, batch: &Arc<Batch>) {
+        assert!(!self.state.is_in_progress(), "a queue waits for the batch on the fast path");
+        self.state = QueueState::InProgress;
+        self.chain.note_expanded(batch);
     }
 
     /// Whether the chain may continue.
     pub(super) fn may_chain(&self, now_ms: u64) -> bool {
-        self.are_owners_in_sync(now_ms) && self.deferred_keys.is_empty() && self.from_ms <= now_ms
+        self.are_owners_in_sync(now_ms) && self.from_ms <= now_ms
     }
 }
 
-impl Batches {
-    /// Whether new changes of a slot join its queue.
+impl Paxos {
+    /// Whether requests of a slot wait, or a batch of it is not released.
     #[inline]
-    pub(in super::super) fn has_queue(&self, slot: Slot) -> bool {
+    pub(crate) fn has_queue(&self, slot: Slot) -> bool {
         !self.queues.is_empty() && self.queues.contains_key(&slot)
     }
 
@@ -153,50 +139,19 @@ impl Batches {
     /// Appends a request to the queue of its slot.
     pub(in super::super) fn push(&mut self, slot: Slot, op: OpId, cx: &mut Context<'_>) {
         let queue = self.queues.entry(slot).or_default();
-        queue.chain.is_busy |= queue.state.is_in_progress();
+        queue.chain.is_busy |=
+            queue.state.is_in_progress() || self.lone.has(slot) && !queue.waiting.is_empty();
         if queue.delay.note_request() || queue.waiting.is_empty() || queue.chain.undecided().is_some() {
             cx.queue_step(Step::NextBatch(slot));
         }
         queue.waiting.push_back(op);
     }
 
-    /// Whether the first request in the queue of a key must wait: for a batch in progress, or for earlier requests of the key that have
-    /// moved to the queue of the slot. Then [`Step::NextRmw`] follows.
+    /// The batch of a slot has ended on the fast path, so its queue goes on.
     #[inline]
-    pub(in super::super) fn defers(
-        &mut self,
-        op: OpId,
-        operations: &Operations,
-        cx: &mut Context<'_>,
-    ) -> bool {
-        if self.queues.is_empty() {
-            return false;
-        }
-        // A batch may wait for a recovery.
-        let Some(Operation { slot, key, .. }) = operations.get(op).filter(|it| it.origin != Origin::NoClient)
-        else {
-            return false;
-        };
-        let Some(queue) = self.queues.get_mut(slot) else { return false };
-        let is_used = queue.state.uses_key(key)
-            || queue.chain.uses_key(key)
-            || queue.waiting.iter().filter_map(|op| operations.get(*op)).any(|it| it.key == *key);
-        if is_used {
-            queue.deferred_keys.insert(key.clone());
-            if queue.chain.tail().is_some() {
-                cx.queue_step(Step::NextBatch(*slot));
-            }
-        }
-        is_used
-    }
-
-    /// A request of a key has ended, so a batch that waits for the key may begin.
-    #[inline]
-    pub(in super::super) fn key_freed(&self, key: &Bytes, cx: &mut Context<'_>) {
-        if !self.queues.is_empty()
-            && self.queues.get(&Slot::of(key)).is_some_and(|queue| queue.state.yields_to(key))
-        {
-            cx.queue_step(Step::NextBatch(Slot::of(key)));
+    pub(super) fn resume(&self, slot: Slot, cx: &mut Context<'_>) {
+        if self.has_queue(slot) {
+            cx.queue_step(Step::NextBatch(slot));
         }
     }
 }
@@ -210,18 +165,18 @@ fn is_ready(slot: Slot, cx: &Context<'_>) -> bool {
     cx.owns(slot) && !cx.withholds(slot) && !cx.acceptor().is_barred(slot)
 }
 
-impl BatchProposer<'_> {
+impl Proposer<'_> {
     pub(super) fn queue(&mut self, slot: Slot) -> &mut SlotQueue {
-        self.paxos.batches.queues.entry(slot).or_default()
+        self.paxos.queues.entry(slot).or_default()
     }
 
     pub(crate) fn has_queue(&self, slot: Slot) -> bool {
-        self.paxos.batches.has_queue(slot)
+        self.paxos.has_queue(slot)
     }
 
     /// The longest run of a namespace since the last call, in milliseconds.
     pub(crate) fn take_longest_run_ms(&mut self) -> u64 {
-        core::mem::take(&mut self.paxos.batches.longest_run_ms)
+        core::mem::take(&mut self.paxos.longest_run_ms)
     }
 
     /// The first requests of a slot get a batch each.
@@ -236,7 +191,7 @@ impl BatchProposer<'_> {
 
     /// No batch of the slot is attached before this time, in monotonic milliseconds.
     pub(super) fn attach_from(&mut self, slot: Slot, from_ms: u64) {
-        if let Some(queue) = self.paxos.batches.queues.get_mut(&slot) {
+        if let Some(queue) = self.paxos.queues.get_mut(&slot) {
             queue.attaches_from_ms = queue.attaches_from_ms.max(from_ms);
         }
     }
@@ -246,8 +201,8 @@ impl BatchProposer<'_> {
         if cx.is_disk_hanging() {
             self.withdraw_extensions(cx);
         }
-        for (slot, op) in self.paxos.batches.large.all() {
-            let Batches { queues, large, .. } = &mut self.paxos.batches;
+        for (slot, op) in self.paxos.large.all() {
+            let Paxos { queues, large, .. } = &mut *self.paxos;
             let queue = queues.get(&slot);
             if queue.is_some_and(|it| !it.state.is_in_progress()) {
                 large.yield_to_rival(slot, cx);
@@ -258,10 +213,7 @@ impl BatchProposer<'_> {
             if !(is_first && self.operations.get(op).is_some()) && cx.admits() != Err(Refusal::Backlog) {
                 large.end(slot, cx);
             } else if reaches_majority(slot, Level::MAJORITY, cx).is_ok() {
-                let deferred =
-                    queue.iter().flat_map(|it| &it.deferred_keys).flat_map(|key| self.paxos.queues.iter(key));
-                let requests: Vec<_> =
-                    queue.iter().flat_map(|it| &it.waiting).copied().chain(deferred).chain([op]).collect();
+                let requests: Vec<_> = queue.iter().flat_map(|it| &it.waiting).copied().chain([op]).collect();
                 if cx.is_disk_hanging() && duty_holder(slot, cx) != Some(cx.config.me) {
                     // The reservation would keep the slot from a fitter owner (rule R107).
                     self.operations.cut_deadlines(requests, cx.now.mono_ms);
@@ -278,10 +230,9 @@ impl BatchProposer<'_> {
     fn withdraw_extensions(&mut self, cx: &Context<'_>) {
         let end_ms = cx.now.mono_ms + DEFAULT_TIMEOUT_MS;
         let mut extended = Vec::new();
-        for (slot, queue) in &self.paxos.batches.queues {
+        for (slot, queue) in &self.paxos.queues {
             if duty_holder(*slot, cx) != Some(cx.config.me) {
                 extended.extend(&queue.waiting);
-                extended.extend(queue.deferred_keys.iter().flat_map(|key| self.paxos.queues.iter(key)));
             }
         }
         extended.retain(|op| self.operations.get(*op).is_some_and(|it| it.deadline_ms > end_ms));
@@ -290,23 +241,25 @@ impl BatchProposer<'_> {
 
     /// Time passed: continues the queues whose wait is over.
     pub(crate) fn wake_queues(&mut self, cx: &mut Context<'_>) {
-        self.paxos.batches.queues.values_mut().for_each(|queue| queue.delay.time_out());
-        let idle = self.paxos.batches.queues.iter().filter(|(_, queue)| !queue.state.is_in_progress());
+        self.paxos.queues.values_mut().for_each(|queue| queue.delay.time_out());
+        let idle = self.paxos.queues.iter().filter(|(_, queue)| !queue.state.is_in_progress());
         idle.for_each(|(slot, _)| cx.queue_step(Step::NextBatch(*slot)));
     }
 
     /// Begins the reads and the next batch of a slot, if they are ready.
     pub(crate) fn advance(&mut self, slot: Slot, cx: &mut Context<'_>) {
-        while self.paxos.batches.reads.is_ready(slot, cx) {
-            let undecided = self.paxos.batches.announce_chain(slot, cx);
-            let Batches { reads, checks, .. } = &mut self.paxos.batches;
+        while self.paxos.reads.is_ready(slot, cx) {
+            let undecided = self.paxos.announce_chain(slot, cx);
+            let Paxos { reads, checks, .. } = &mut *self.paxos;
             let ended = reads.begin(slot, undecided, self.operations, checks, cx);
             self.end_reads(ended, cx);
         }
-        let Some(queue) = self.paxos.batches.queues.get_mut(&slot) else { return };
+        let Some(queue) = self.paxos.queues.get_mut(&slot).filter(|_| !self.paxos.lone.has(slot)) else {
+            return;
+        };
         let may_chain = queue.may_chain(cx.now.mono_ms);
         if queue.state.is_in_progress() {
-            if may_chain && self.paxos.batches.runs_early_from_ms <= cx.now.mono_ms {
+            if may_chain && self.paxos.runs_early_from_ms <= cx.now.mono_ms {
                 queue.chain.run_early(slot, &queue.waiting, self.operations, cx);
             }
         } else if queue.chain.is_over(cx) || queue.chain.tail().is_some() && !may_chain {
@@ -315,7 +268,7 @@ impl BatchProposer<'_> {
             queue.chain.announce(slot, cx);
         } else if queue.from_ms <= cx.now.mono_ms {
             self.run_next(slot, cx);
-            self.paxos.batches.queues.entry(slot).and_modify(|queue| queue.chain.announce(slot, cx));
+            self.paxos.queues.entry(slot).and_modify(|queue| queue.chain.announce(slot, cx));
             // After the announcement, so that the counts include the last batch.
             Quotas::advance_poll(slot, cx);
         }
@@ -332,24 +285,21 @@ impl BatchProposer<'_> {
     /// Runs the first requests of an idle queue, and begins their check.
     fn run_next(&mut self, slot: Slot, cx: &mut Context<'_>) {
         self.reject_undecidable(slot, cx);
-        let queue = self.paxos.batches.queues.entry(slot).or_default();
+        let queue = self.paxos.queues.entry(slot).or_default();
         let mut operations =
             queue.waiting.iter().filter_map(|op| Some((*op, self.operations.get(*op)?))).peekable();
         let Some((first, level)) = operations.peek().map(|(op, it)| (*op, it.level)) else {
             Quotas::abandon_poll(slot, cx);
             if queue.chain.tail().is_none() {
-                let deferred =
-                    self.paxos.batches.queues.remove(&slot).into_iter().flat_map(|it| it.deferred_keys);
-                deferred.for_each(|key| cx.queue_step(Step::NextRmw(key)));
+                self.paxos.queues.remove(&slot);
             }
             return;
         };
-        let is_large = self.paxos.batches.large.has(first);
+        let is_large = self.paxos.large.has(first);
         if is_large && queue.chain.tail().is_some() {
             return self.end_chain(slot, cx);
         }
-        if is_large && !self.paxos.batches.large.may_run(first, cx) || queue.loads > 0 && is_loading(slot, cx)
-        {
+        if is_large && !self.paxos.large.may_run(first, cx) || queue.loads > 0 && is_loading(slot, cx) {
             return;
         }
         // Backpressure: this server would refuse its own vote again, and each run takes CPU from the flush.
@@ -380,7 +330,7 @@ impl BatchProposer<'_> {
         match run {
             Err(NotRun::Large) => {
                 queue.failures = 0;
-                self.paxos.batches.large.push(slot, first, cx);
+                self.paxos.large.push(slot, first, cx);
                 self.renew_reservations(cx);
             }
             Ok(run) => self.check(
@@ -420,22 +370,18 @@ impl BatchProposer<'_> {
     }
 
     /// Asks the owners whether they have the records of a run, and for their promises if the run writes. `early_us`: its time in earlier steps.
-    fn check(&mut self, job: Job, run: Run, early_us: u64, cx: &mut Context<'_>) {
+    fn check(&mut self, job: Job, mut run: Run, early_us: u64, cx: &mut Context<'_>) {
         let (slot, now_ms) = (job.slot, cx.now.mono_ms);
-        let deferred = &self.paxos.batches.queues[&slot].deferred_keys;
-        let is_busy = |key: &&Bytes| self.paxos.queues.first(key).is_some() && !deferred.contains(*key);
-        let busy: Vec<_> = run.records().map(|(key, _)| key).filter(is_busy).cloned().collect();
         let queue = self.queue(slot);
-        if !busy.is_empty() {
-            let since_ms =
-                if let QueueState::Yielding { since_ms, .. } = queue.state { since_ms } else { now_ms };
-            if now_ms < since_ms + PAXOS_PATIENCE_MS {
-                queue.state = QueueState::Yielding { keys: busy, since_ms };
-                return;
-            }
+        // Only a promise counts with another record, so the requests must write what they have read.
+        if queue.is_contested && run.only_record().is_some() && !run.writes() && job.failures > 1 {
+            run.pin();
         }
         let predecessor = queue.chain.tail().map(|tail| tail.origin);
-        let attaches = queue.attaches_from_ms <= now_ms && run.writes() && self.may_attach(&job, &run, cx);
+        let attaches = queue.attaches_from_ms <= now_ms
+            && !queue.is_contested
+            && run.writes()
+            && self.may_attach(&job, &run, cx);
         if predecessor.is_some() && run.writes() && !attaches {
             return self.end_chain(slot, cx);
         }
@@ -444,17 +390,17 @@ impl BatchProposer<'_> {
         }
         let question = self.question(&job, &run, predecessor, cx);
         let queue = self.queue(slot);
-        queue.state = QueueState::InProgress(Arc::clone(&question));
+        (queue.state, queue.is_contested) = (QueueState::InProgress, false);
         queue.limit.note_run(run.results.len());
         Quotas::batch_begun(slot, cx);
         let spent_ms = run.spent_us / 1_000;
         if spent_ms >= BATCH_PAUSE_MS.0 {
             // The clock was read before the run.
             queue.from_ms = now_ms + (run.spent_us - early_us) / 1_000 + spent_ms.min(BATCH_PAUSE_MS.1);
-            self.paxos.batches.runs_early_from_ms = now_ms + EARLY_RUN_PAUSE_MS;
+            self.paxos.runs_early_from_ms = now_ms + EARLY_RUN_PAUSE_MS;
         }
-        self.paxos.batches.longest_run_ms = self.paxos.batches.longest_run_ms.max(spent_ms);
-        let check = Check { run, question, rerun: Rerun::Now, attaches };
+        self.paxos.longest_run_ms = self.paxos.longest_run_ms.max(spent_ms);
+        let check = Check { run, question, rerun: Rerun::Now, attaches, differing: Vec::new() };
         // Full owners may neither take repairs nor settle what they hold, so the check could fail until the deadline.
         if job.failures > 0 && job.would_lack_space(&check, cx) {
             self.reject_for_space(job, &check.run, cx);
@@ -466,11 +412,20 @@ impl BatchProposer<'_> {
             && attaches
             && confirms_own(slot, &check.question, check.run.logged_records(), cx)
         {
-            return self.propose(Round { number: 0, job, votes: Votes::pause(0, cx) }, check, ballot, cx);
+            return self.propose(Round { number: 0, job, votes: Votes::until(0, cx) }, check, ballot, cx);
         }
         self.queue(slot).chain.announce(slot, cx);
         let request = BatchRequest::Ask(Arc::clone(&check.question));
         self.begin_round(job, RoundPhase::Check(check), request, cx);
+    }
+
+    /// Notes whether an owner's report shows that plain writes may keep the records of a slot from agreeing.
+    pub(super) fn note_differences(&mut self, slot: Slot, report: &KeysReport) {
+        if report.records.iter().any(|(key, _)| !is_namespaced(key))
+            && let Some(queue) = self.paxos.queues.get_mut(&slot)
+        {
+            queue.is_contested = true;
+        }
     }
 
     /// Nothing of a run was proposed. Its requests run again.
@@ -482,7 +437,7 @@ impl BatchProposer<'_> {
         if is_seal {
             return;
         }
-        let Batches { queues, large, .. } = &mut self.paxos.batches;
+        let Paxos { queues, large, .. } = &mut *self.paxos;
         let queue = queues.entry(slot).or_default();
         queue.failures = failures;
         queue.preempted = preempted;
@@ -497,25 +452,24 @@ impl BatchProposer<'_> {
         if rerun == Rerun::AfterBackoff || is_stuck && is_alone {
             queue.from_ms = backoff_end_ms(failures, cx);
         }
-        if is_stuck && is_alone {
-            self.move_first_key_back(slot);
-        }
-    }
-
-    /// Moves the first request of a queue, and the others of its key, behind those of other keys.
-    fn move_first_key_back(&mut self, slot: Slot) {
-        let Some(SlotQueue { waiting, .. }) = self.paxos.batches.queues.get_mut(&slot) else { return };
         let key_of = |op: &OpId| self.operations.get(*op).map(|it| &it.key);
-        let first = waiting.front().and_then(key_of);
-        waiting.make_contiguous().small_sort_by_key(|op| key_of(op) == first);
+        let first = queue.waiting.front().and_then(key_of);
+        if is_stuck && is_alone {
+            queue.waiting.make_contiguous().small_sort_by_key(|op| key_of(op) == first);
+        } else if queue.is_contested {
+            // A run of one key needs no equal records.
+            queue.waiting.make_contiguous().small_sort_by_key(|op| key_of(op) != first);
+            let of_key = queue.waiting.iter().take_while(|op| key_of(op) == first).count();
+            queue.limit.next = Some(of_key.clamp(1, queue.limit.next.unwrap_or(usize::MAX)));
+        }
     }
 
     /// No proposal with these requests can take effect: puts them back at the front of their queue.
     pub(super) fn requeue(&mut self, slot: Slot, results: &Results, cx: &mut Context<'_>) {
-        let queue = self.paxos.batches.queues.entry(slot).or_default();
+        let queue = self.paxos.queues.entry(slot).or_default();
         for (op, _) in results.iter().rev() {
-            if let Some(rmw) = self.operations.get_mut(*op).and_then(|it| it.kind.as_rmw()) {
-                rmw.phase = Phase::InSlotQueue { is_proposed: false };
+            if let Some(operation) = self.operations.get_mut(*op) {
+                operation.kind.rmw().is_proposed = false;
                 queue.waiting.push_front(*op);
                 cx.queue_step(Step::NextBatch(slot));
             }
@@ -525,8 +479,8 @@ impl BatchProposer<'_> {
     /// A proposal with these requests may take effect: removes them from their queue.
     pub(super) fn mark_proposed(&mut self, slot: Slot, results: &Results) {
         for (op, _) in results {
-            if let Some(rmw) = self.operations.get_mut(*op).and_then(|it| it.kind.as_rmw()) {
-                rmw.phase = Phase::InSlotQueue { is_proposed: true };
+            if let Some(operation) = self.operations.get_mut(*op) {
+                operation.kind.rmw().is_proposed = true;
             }
         }
         let waiting = &mut self.queue(slot).waiting;
@@ -550,9 +504,6 @@ impl BatchProposer<'_> {
             _ => queue.failures = 0,
         }
         queue.chain.note_failure();
-        for key in core::mem::take(&mut queue.deferred_keys) {
-            cx.queue_step(Step::NextRmw(key));
-        }
         cx.queue_step(Step::NextBatch(job.slot));
     }
 
@@ -570,12 +521,17 @@ impl BatchProposer<'_> {
             if let RmwResult::Publishing(it) = &result {
                 it.publish(cx);
             }
-            let Some(operation) = self.operations.get(op) else { continue };
-            let receipt = operation.receipt(acks.clone());
-            // No request of a batch is a checked write, so only the receipt is used.
-            let answer = WriteAnswer { reply: Token::EMPTY.into(), time: Hlc::ZERO, existed: false, receipt };
-            let outcome = RmwResult::into_outcome(result, answer).expect("only a checked write is outdated");
-            self.end_request(op, outcome, cx);
+            self.answer_one(op, result, acks.clone(), cx);
+        }
+    }
+
+    /// Answers one such request, unless it has ended at its deadline.
+    #[inline]
+    pub(super) fn answer_one(&mut self, op: OpId, result: RmwResult, acks: Acks, cx: &mut Context<'_>) {
+        let Some(operation) = self.operations.get(op) else { return };
+        match result.into_outcome(operation.receipt(acks)) {
+            Some(outcome) => self.end_request(op, outcome, cx),
+            None => cx.queue_step(Step::ReadInstead(op)),
         }
     }
 

@@ -2,7 +2,7 @@
 //! which is at the proposer.
 
 use super::{
-    BatchProposer,
+    Proposer,
     check::confirms,
     round::send,
     run::{Run, RunMode},
@@ -253,9 +253,9 @@ impl ParallelReads {
     }
 }
 
-impl BatchProposer<'_> {
+impl Proposer<'_> {
     pub(super) fn end_reads(&mut self, ended: Option<ReadsEnd>, cx: &mut Context<'_>) {
-        let slots = &mut self.paxos.batches.reads.slots;
+        let slots = &mut self.paxos.reads.slots;
         match ended {
             Some(ReadsEnd::Local(results)) => {
                 Leases::of(cx).stats.local += results.len() as u64;
@@ -271,7 +271,7 @@ impl BatchProposer<'_> {
                     reads.extract_if(.., |op| self.operations.get(*op).is_some_and(spares_proposer));
                 slots.entry(slot).or_default().forward(forwarded.collect(), cx);
                 Leases::of(cx).stats.quorum += reads.len() as u64;
-                reads.into_iter().for_each(|op| self.paxos.batches.push(slot, op, cx));
+                reads.into_iter().for_each(|op| self.paxos.push(slot, op, cx));
             }
             None => {}
         }

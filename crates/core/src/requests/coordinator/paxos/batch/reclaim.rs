@@ -3,7 +3,7 @@
 //! After a large flush only those are left that the owners do not [remove by themselves](FlushRemovals).
 //! The marker stays, so no flushed value returns however incomplete this work is.
 
-use super::{BatchProposer, pace::is_full};
+use super::{Proposer, pace::is_full};
 use crate::{
     Knob,
     base::ids::Dot,
@@ -16,7 +16,7 @@ use crate::{
     records::{slot::Slot, version::Record},
     requests::coordinator::{
         operation::{Operation, OperationKind, Origin},
-        rmw::{Phase, RmwOp, request::RmwRequest},
+        rmw::{RmwOp, request::RmwRequest},
         roles::duty_holder,
     },
     time::hlc::Hlc,
@@ -87,15 +87,10 @@ pub(crate) fn is_proposer(slot: Slot, cx: &Context<'_>) -> bool {
     cx.owns(slot) && !cx.withholds(slot) && duty_holder(slot, cx) == Some(cx.config.me)
 }
 
-impl BatchProposer<'_> {
+impl Proposer<'_> {
     /// Queues a request that has no client.
     pub(super) fn queue_own(&mut self, slot: Slot, request: RmwRequest, cx: &mut Context<'_>) -> OpId {
-        let kind = OperationKind::Rmw(RmwOp::new(
-            request,
-            Level::MAJORITY,
-            0,
-            Phase::InSlotQueue { is_proposed: false },
-        ));
+        let kind = OperationKind::Rmw(RmwOp::new(request, Level::MAJORITY));
         let at = (slot, FlushMarkers::key(slot, cx));
         let op = self.operations.insert(Operation::new(
             Origin::NoClient,
@@ -105,7 +100,7 @@ impl BatchProposer<'_> {
             kind,
             cx,
         ));
-        self.paxos.batches.push(slot, op, cx);
+        self.paxos.push(slot, op, cx);
         op
     }
 }
@@ -117,7 +112,7 @@ impl FlushReclaimer {
     }
 
     /// Time passed.
-    pub(crate) fn tick(&mut self, proposer: BatchProposer<'_>, cx: &mut Context<'_>) {
+    pub(crate) fn tick(&mut self, proposer: Proposer<'_>, cx: &mut Context<'_>) {
         if self.checks_from_ms <= cx.now.mono_ms {
             self.begin_passes(cx);
         }
@@ -188,13 +183,7 @@ impl FlushReclaimer {
         }
     }
 
-    fn queue(
-        &mut self,
-        slot: Slot,
-        request: RmwRequest,
-        mut proposer: BatchProposer<'_>,
-        cx: &mut Context<'_>,
-    ) {
+    fn queue(&mut self, slot: Slot, request: RmwRequest, mut proposer: Proposer<'_>, cx: &mut Context<'_>) {
         self.request = Some(proposer.queue_own(slot, request, cx));
     }
 

@@ -1,15 +1,15 @@
 //! Runs the requests of one batch, and turns what they have written into a proposal (rules R49 and R51).
 
 use super::{
-    super::accept::Draft,
+    super::draft::{Draft, register},
+    apply::run_request,
     flush::RunFlushes,
-    keys::{KeyState, Keys, apply},
+    keys::{KeyState, Keys},
     source::{Budget, NotRun, Source},
 };
 use crate::{
     base::ids::Lsn,
     bug::Bug,
-    changes::change::Unavailable,
     limits::{BATCH_RUN_BYTES, BATCH_RUN_US, CHANGE_BYTES},
     local::replica::{
         Context, ObservedSlots, UNCHANGED,
@@ -18,17 +18,14 @@ use crate::{
         uses,
     },
     protocol::message::{Batch, CompressedBatch, KeysQuestion, OpId, Purpose},
+    records::key::POLICY,
     records::slot::Slot,
     records::version::{DotSet, Entry, Kind, Payload, Record, Repeated, Retries, Revision, Version, Write},
     requests::coordinator::{
         mint::residue,
         operation::{Operation, OperationKind},
-        rmw::{
-            Results, RmwResult,
-            request::{RmwRequest, register},
-        },
+        rmw::{Results, request::RmwRequest},
     },
-    requests::expiry::verdict,
     time::hlc::Hlc,
 };
 use alloc::{collections::BTreeMap, sync::Arc, vec::Vec};
@@ -117,7 +114,13 @@ impl Run {
         for (op, Operation { key, kind, .. }) in requests {
             let request = kind.request();
             keys.borrow_mut().is_strict = matches!(kind, OperationKind::Rmw(it) if it.client_level.strict);
+            // The client of a checked write must learn exactly what it has replaced, and the policy has disk space of its own.
+            let runs_alone = matches!(request, RmwRequest::Replace(..)) || *key == POLICY;
             let result = match request {
+                _ if runs_alone && tried > 0 => {
+                    is_full = true;
+                    break;
+                }
                 _ if request.is_large() && !is_large && tried == 0 => return Err(budget.on_excess),
                 _ if request.is_large() && !is_large => break,
                 _ => run_request(request, key, &keys),
@@ -145,7 +148,7 @@ impl Run {
             }
             keys.undo.get_or_insert_default().clear();
             tried += 1;
-            is_full = work > BATCH_RUN_BYTES.get() || spent_us > BATCH_RUN_US || !fits;
+            is_full = work > BATCH_RUN_BYTES.get() || spent_us > BATCH_RUN_US || !fits || runs_alone;
             if is_full {
                 break;
             }
@@ -191,6 +194,16 @@ impl Run {
             self.keys.retain(|_, state| state.is_changed || state.is_pinned);
         }
         self
+    }
+
+    /// The record of the run's key, if it has exactly one.
+    pub(super) fn only_record(&self) -> Option<(&Bytes, &Record)> {
+        self.records().next().filter(|_| self.keys.len() == 1)
+    }
+
+    /// The run writes its keys, even those whose values stay.
+    pub(super) fn pin(&mut self) {
+        self.keys.values_mut().for_each(|state| state.is_pinned = true);
     }
 
     /// A run without requests, which decides the value of a key again. `None`: its record is not loaded.
@@ -338,38 +351,13 @@ fn contents(state: &KeyState, time: Hlc, cx: &Context<'_>) -> (DotSet, Payload, 
         _ if *is_changed || state.is_overdue => {
             (record.seen.clone(), value.clone().map_or(Payload::Delete, Payload::from))
         }
+        _ if cx.config.bug.is(Bug::SiblingsDecidedAway) => {
+            (record.seen.clone(), value.clone().map_or(Payload::Delete, Payload::from))
+        }
         _ => (record.seen_without_causal(), register(record, cx)),
     };
     if repeated != retries.as_ref().and_then(|retries| retries.repeated) {
         Retries::to_change(&mut retries).repeated = repeated;
     }
     (ctx, payload, retries)
-}
-
-#[inline]
-fn run_request(
-    request: &RmwRequest,
-    key: &Bytes,
-    keys: &RefCell<Keys<'_, '_>>,
-) -> Result<RmwResult, Unavailable> {
-    match request {
-        RmwRequest::Apply(change) => apply(keys, key, (change, None)),
-        RmwRequest::Once(token, change) => apply(keys, key, (change, Some(*token))),
-        RmwRequest::Put(value) => keys.borrow_mut().put(key, value.clone()),
-        RmwRequest::Expire => {
-            keys.borrow_mut().state(key).map(|it| RmwResult::Reply(verdict(key, it.value.is_some())))
-        }
-        RmwRequest::Sweep { generation, pages } if pages.is_empty() => {
-            super::free_list::step(keys, *generation).map(|()| RmwResult::Done)
-        }
-        RmwRequest::Sweep { generation, pages } => {
-            keys.borrow_mut().sweep(*generation, pages).map(|()| RmwResult::Done)
-        }
-        RmwRequest::Reclaim { flushed, finished } => {
-            keys.borrow_mut().reclaim(flushed, *finished).map(|()| RmwResult::Done)
-        }
-        RmwRequest::Replace(..) | RmwRequest::Delete { .. } => {
-            unreachable!("they stay with their key")
-        }
-    }
 }

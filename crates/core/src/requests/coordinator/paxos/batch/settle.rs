@@ -4,11 +4,10 @@
 //! of the requests.
 
 use super::{
-    super::{next_number, prepare::ballot_margin},
-    BatchProposer,
-    round::{
-        Attachment, Clients, Commit, Fetch, Inquiry, Job, JobKind, Round, RoundPhase, SettleStep, Votes,
-    },
+    Proposer,
+    ballots::{ballot_margin, prepared_number},
+    round::{Attachment, Clients, Commit, Fetch, Inquiry, Job, JobKind, Round, RoundPhase, SettleStep},
+    votes::{Miss, Votes},
 };
 use crate::{
     base::ids::{Actor, Dot, MemberNumber},
@@ -16,14 +15,13 @@ use crate::{
     limits::BATCH_SETTLE_TRIES,
     local::replica::{
         Context,
-        batch::{NotLoaded, Settlers, Unsettled, join_all},
+        batch::{NotLoaded, Settlers, Unsettled, join_all, released},
     },
     protocol::message::{
         Batch, BatchAnswer, BatchFate, BatchId, BatchRequest, KeysQuestion, KeysReport, Purpose,
         StampedRecord, Watermarks,
     },
     protocol::request::{Acks, Level},
-    protocol::task::Step,
     records::{key::StoredKey, slot::Slot, version::Write},
     time::hlc::Hlc,
 };
@@ -45,29 +43,29 @@ impl RoundPhase {
     }
 }
 
-impl BatchProposer<'_> {
+impl Proposer<'_> {
     /// Settles a proposal that this owner has held for too long, unless this server is working on it.
     pub(super) fn settle_held(&mut self, slot: Slot, subject: Unsettled, cx: &mut Context<'_>) {
         // This owner could not store the result, so it would preempt the proposer at each of its turns.
         if cx.is_disk_hanging() {
             return;
         }
-        let name = subject.name();
-        let is_about = |(round, phase): &(Round, RoundPhase)| {
+        let origin = subject.0.origin;
+        let is_about = |_: &Round, phase: &RoundPhase| {
             let other = match phase {
                 RoundPhase::Check(_)
                 | RoundPhase::LateVote(_)
                 | RoundPhase::Commit(Commit { is_released: true, .. }) => return false,
                 RoundPhase::Accept(batch)
                 | RoundPhase::Attached(Attachment { batch, .. })
-                | RoundPhase::Commit(Commit { batch, .. }) => Unsettled::Batch(Arc::clone(batch)).name(),
-                RoundPhase::Backoff(other) => other.name(),
-                RoundPhase::Inquiry(inquiry) => inquiry.step.subject().name(),
-                RoundPhase::Join { fetch, .. } => fetch.subject.name(),
+                | RoundPhase::Commit(Commit { batch, .. }) => batch.origin,
+                RoundPhase::Backoff(other) => other.0.origin,
+                RoundPhase::Inquiry(inquiry) => inquiry.step.subject().0.origin,
+                RoundPhase::Join { fetch, .. } => fetch.subject.0.origin,
             };
-            round.job.slot == slot && (other == name || other.origin.is_some() && other.origin == name.origin)
+            other == origin
         };
-        if !self.paxos.batches.rounds.values().any(is_about) {
+        if self.select_in(slot, is_about).is_empty() && released::is_to_settle(slot, &subject, cx) {
             self.settle(Job::without_clients(slot, JobKind::Recovery), subject, cx);
         }
     }
@@ -92,7 +90,7 @@ impl BatchProposer<'_> {
     }
 
     fn back_off(&mut self, job: Job, subject: Unsettled, cx: &mut Context<'_>) {
-        let votes = Votes::pause(job.failures, cx);
+        let votes = Votes::back_off(job.failures, cx);
         self.wait_in(Round { number: cx.next_request_id(), job, votes }, RoundPhase::Backoff(subject));
     }
 
@@ -112,13 +110,10 @@ impl BatchProposer<'_> {
         }
         // The outcome may depend on the decision of a later proposal, such as a seal. A new ballot would preempt that decision.
         // A job without clients has a bounded number of tries.
-        let mut rounds = self
-            .paxos
-            .batches
-            .rounds
-            .values()
-            .filter(|(round, _)| round.job.slot == job.slot && !self.has_clients(&round.job));
-        if self.has_clients(&job) && rounds.any(|(_, phase)| phase.settles_above(subject.name().dot)) {
+        let is_above = |round: &Round, phase: &RoundPhase| {
+            phase.settles_above(subject.0.dot()) && !self.has_clients(&round.job)
+        };
+        if self.has_clients(&job) && !self.select_in(job.slot, is_above).is_empty() {
             return self.back_off(job, subject, cx);
         }
         if job.preempted > 0 && Settlers::active(job.slot, cx).any(|it| it != cx.config.me) {
@@ -129,7 +124,7 @@ impl BatchProposer<'_> {
             job.preempted > 0 && !self.has_clients(&job) && !cx.config.bug.is(Bug::SettleOutbid);
         let margin = ballot_margin(if is_last_try { u8::MAX } else { job.failures });
         let above = job.preempted.max(subject.name().dot.counter).saturating_add(margin);
-        let ballot = self.paxos.next_ballot(above, cx);
+        let ballot = self.paxos.ballots.next(above, cx);
         let request = question(job.slot, Purpose::Settle { ballot }, subject.keys(), cx);
         let step = SettleStep::Prepare { subject, ballot };
         self.begin_round(job, RoundPhase::Inquiry(Inquiry { step, reports: Vec::new() }), request, cx);
@@ -138,10 +133,10 @@ impl BatchProposer<'_> {
     /// Commits a predecessor. `subject` is settled after the release (rule R73).
     fn release_first(&mut self, job: Job, subject: Unsettled, predecessor: Arc<Batch>, cx: &mut Context<'_>) {
         let commits = |round: &Round, phase: &RoundPhase| {
-            (round.job.slot, round.job.kind) == (job.slot, JobKind::Predecessor)
+            round.job.kind == JobKind::Predecessor
                 && matches!(phase, RoundPhase::Commit(it) if it.batch.origin == predecessor.origin && !it.is_released)
         };
-        if self.select(commits).is_empty() {
+        if self.select_in(job.slot, commits).is_empty() {
             self.commit_decided(Job::without_clients(job.slot, JobKind::Predecessor), predecessor, cx);
         }
         // The release ends this pause. Without clients the job ends here, and the release begins a new one.
@@ -150,15 +145,16 @@ impl BatchProposer<'_> {
 
     /// A majority has entered a predecessor: settles its successor.
     pub(super) fn predecessor_released(&mut self, slot: Slot, origin: BatchId, cx: &mut Context<'_>) {
-        self.paxos.batches.queues.entry(slot).and_modify(|queue| queue.chain.forget(origin));
+        self.paxos.queues.entry(slot).and_modify(|queue| queue.chain.forget(origin));
         // This server's own release waits for its disk. Without the pause, the predecessor would be committed again and again meanwhile.
         if Unsettled::is_paired(slot, origin, cx) {
             return;
         }
-        for number in self.select(|round, phase| {
-            round.job.slot == slot && matches!(phase, RoundPhase::Backoff(Unsettled::Batch(it)) if it.predecessor == Some(origin))
-        }) {
-            self.round_overdue(number, cx);
+        for id in self.select_in(
+            slot,
+            |_, phase| matches!(phase, RoundPhase::Backoff(Unsettled(it)) if it.predecessor == Some(origin)),
+        ) {
+            self.round_overdue(id, cx);
         }
         if let Some(successor) = Unsettled::freed_by(slot, origin, cx) {
             self.settle_held(slot, successor, cx);
@@ -177,11 +173,11 @@ impl BatchProposer<'_> {
         let (slot, me) = (round.job.slot, cx.config.me);
         match answer {
             BatchAnswer::ReportInChain { predecessor, .. }
-                if inquiry.step.subject().name().origin == Some(predecessor) =>
+                if inquiry.step.subject().0.origin == predecessor =>
             {
                 return match inquiry.step.subject().clone() {
-                    Unsettled::Batch(batch) if batch.dot() == predecessor.dot => {
-                        self.release_first(round.job, Unsettled::Batch(Arc::clone(&batch)), batch, cx)
+                    Unsettled(batch) if batch.dot() == predecessor.dot => {
+                        self.release_first(round.job, Unsettled(Arc::clone(&batch)), batch, cx)
                     }
                     subject => self.settle_later(round.job, subject, cx),
                 };
@@ -195,15 +191,20 @@ impl BatchProposer<'_> {
                     cx.raise_watermarks(slot, Watermarks { fence, watermark });
                 }
                 if from != me || !cx.acceptor().is_barred(slot) {
-                    round.votes.counted.push(from);
+                    round.votes.count(from);
                 }
                 inquiry.reports.push(report);
             }
             // This owner's records may be the only ones that still show a later decision.
-            _ if from == me || !round.votes.may_succeed(&round.job, cx) => {
-                return self.settle_later(round.job, inquiry.step.subject().clone(), cx);
+            _ if from == me => return self.settle_later(round.job, inquiry.step.subject().clone(), cx),
+            answer => {
+                let is_prepare = matches!(inquiry.step, SettleStep::Prepare { .. });
+                let miss = if is_prepare { Miss::of_vote(&answer, from, cx) } else { Miss::of(&answer) };
+                round.votes.miss(miss, &round.job, cx);
+                if !round.votes.can_meet(&round.job, cx) {
+                    return self.settle_later(round.job, inquiry.step.subject().clone(), cx);
+                }
             }
-            _ => {}
         }
         self.evaluate_reports(round, inquiry, cx);
     }
@@ -254,18 +255,17 @@ impl BatchProposer<'_> {
         let decided = reports.iter().filter_map(|report| report.decided).max();
         let is_obsolete = decided > Some(latest.dot) && !bug.is(Bug::ObsoleteBatchAdopted);
         if is_obsolete || highest.origin != own.origin {
-            let fetch = Fetch { subject, done: 0, is_obsolete };
+            let fetch = Fetch { subject, done: 0, is_obsolete, reported: records_of(&reports, slot) };
             return match job.clients {
                 None if bug.is(Bug::DroppedWithoutFetch) => self.dropped(job, fetch.subject, cx),
                 None if bug.is(Bug::FetchFromPromises) => self.fetched(job, fetch, reports, cx),
                 _ => self.fetch(job, fetch, cx),
             };
         }
-        let Unsettled::Batch(batch) = &subject else {
-            // Single-key Paxos adopts the proposal in its prepare phase.
-            subject.keys().into_iter().for_each(|key| cx.queue_step(Step::Recover(slot, key)));
+        if released::yields_to(&subject, latest.dot, cx) {
             return self.end_job(job, cx);
-        };
+        }
+        let batch = &subject.0;
         let holds = |report: &KeysReport| report.held.is_some_and(|it| it.origin == own.origin);
         // Only an owner that holds the batch has kept GC from removing what the batch did not know.
         let is_held_here = subject.is_held(slot, cx);
@@ -282,7 +282,8 @@ impl BatchProposer<'_> {
         let Some(clock) = cx.clock.mint(cx.now) else { return self.settle_later(job, subject, cx) };
         let fence =
             reports.iter().map(|report| report.stamp.fence).fold(cx.slot_meta(slot).time_floor, Hlc::max);
-        let batch = Arc::new(renumbered(batch, next_number(ballot), clock.max(fence.next()), watermark, cx));
+        let batch =
+            Arc::new(renumbered(batch, prepared_number(ballot), clock.max(fence.next()), watermark, cx));
         self.begin_round(job, RoundPhase::Accept(Arc::clone(&batch)), BatchRequest::Accept(batch), cx);
     }
 
@@ -327,11 +328,7 @@ impl BatchProposer<'_> {
             return self.dropped(job, fetch.subject, cx);
         }
         fetch.done += reports.iter().map(|report| report.covered as usize).min().unwrap_or(0);
-        let stamped = |KeysReport { stamp, records, .. }| {
-            records.into_iter().map(move |(key, record)| (key, StampedRecord { stamp, record }))
-        };
-        let records =
-            reports.into_iter().flat_map(stamped).filter(|(key, _)| Slot::of(key) == job.slot).collect();
+        let records = [core::mem::take(&mut fetch.reported), records_of(&reports, job.slot)].concat();
         self.join(job, fetch, records, cx);
     }
 
@@ -347,7 +344,7 @@ impl BatchProposer<'_> {
             Ok(true) if fetch.done < fetch.subject.keys().len() => self.fetch(job, fetch, cx),
             Ok(true) => self.dropped(job, fetch.subject, cx),
             Err(NotLoaded::Pending) => {
-                let votes = Votes::expect(Default::default(), None, job.failures, cx);
+                let votes = Votes::pause(job.failures, cx);
                 self.wait_in(
                     Round { number: cx.next_request_id(), job, votes },
                     RoundPhase::Join { fetch, records },
@@ -362,6 +359,16 @@ impl BatchProposer<'_> {
         subject.drop_held(job.slot, cx);
         if self.has_clients(&job) { self.settle_later(job, subject, cx) } else { self.end_job(job, cx) }
     }
+}
+
+/// The records in reports, each with its stamp.
+fn records_of(reports: &[KeysReport], slot: Slot) -> Vec<(Bytes, StampedRecord)> {
+    let records = reports.iter().flat_map(|KeysReport { stamp, records, .. }| {
+        records
+            .iter()
+            .map(|(key, record)| (key.clone(), StampedRecord { stamp: *stamp, record: record.clone() }))
+    });
+    records.filter(|(key, _)| Slot::of(key) == slot).collect()
 }
 
 /// A question without digests, so that all records count as differing.

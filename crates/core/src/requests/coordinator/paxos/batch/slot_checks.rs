@@ -88,7 +88,7 @@ pub(super) struct ReadTerms {
 
 /// The slot checks that a shard sends.
 #[derive(Debug, Default)]
-pub(in super::super) struct SlotChecks {
+pub(crate) struct SlotChecks {
     slots: BTreeMap<Slot, SlotState>,
     /// By the number in their messages.
     open: BTreeMap<u64, OpenCheck>,
@@ -96,7 +96,7 @@ pub(in super::super) struct SlotChecks {
     waiting: usize,
     /// The last owner that has failed to confirm. It is asked only if there is no other.
     avoided: Option<MemberNumber>,
-    pub(in super::super) stats: SlotCheckStats,
+    pub(crate) stats: SlotCheckStats,
 }
 
 fn patience_ms(owner: MemberNumber, cx: &Context<'_>) -> u64 {

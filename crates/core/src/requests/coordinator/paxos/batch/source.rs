@@ -110,7 +110,7 @@ impl Source<'_, '_> {
         self.work += current.encoded.len();
         if let Some(write) = self.undecided.and_then(|batch| batch.write_of(key)) {
             if self.cx.config.bug.is(crate::bug::Bug::EarlyRunOnOldValues) {
-                let payload = crate::requests::coordinator::rmw::request::register(&current.record, self.cx);
+                let payload = super::super::draft::register(&current.record, self.cx);
                 current.record.join_write(&crate::records::version::Write { payload, ..(**write).clone() });
             } else {
                 current.record.join_write(write);

@@ -4,7 +4,7 @@
 //! The batch that deletes the pages reads header and root again, from a majority.
 
 use super::{
-    BatchProposer,
+    Proposer,
     free_list::ReclaimProgress,
     pace::{SHORT_STEPS_MS, is_full, takes_short_steps},
 };
@@ -25,7 +25,7 @@ use crate::{
     records::version::{Record, Version},
     requests::coordinator::{
         operation::{Operation, OperationKind, Origin},
-        rmw::{Phase, RmwOp, request::RmwRequest},
+        rmw::{RmwOp, request::RmwRequest},
         roles::duty_holder,
     },
 };
@@ -75,7 +75,7 @@ impl PageSweep {
     }
 
     /// Time passed.
-    pub(crate) fn tick(&mut self, proposer: BatchProposer<'_>, cx: &mut Context<'_>) {
+    pub(crate) fn tick(&mut self, proposer: Proposer<'_>, cx: &mut Context<'_>) {
         self.scans_left = if !self.slots.is_empty() && is_full(cx) { SCANS_PER_TICK } else { 0 };
         if self.from_ms > cx.now.mono_ms + PAGE_SWEEP_PAUSE_MS && is_full(cx) {
             self.from_ms = cx.now.mono_ms + PAGE_SWEEP_PAUSE_MS;
@@ -83,7 +83,7 @@ impl PageSweep {
         self.advance(proposer, cx);
     }
 
-    fn advance(&mut self, mut proposer: BatchProposer<'_>, cx: &mut Context<'_>) {
+    fn advance(&mut self, mut proposer: Proposer<'_>, cx: &mut Context<'_>) {
         self.deleting.retain(|op| proposer.operations.get(*op).is_some());
         if self.job.is_some() || !self.deleting.is_empty() || cx.now.mono_ms < self.from_ms {
             return;
@@ -112,7 +112,7 @@ impl PageSweep {
         self.began_ms + SHORT_STEPS_MS < cx.now.mono_ms
     }
 
-    fn begin_pass(&mut self, proposer: &BatchProposer<'_>, cx: &Context<'_>) {
+    fn begin_pass(&mut self, proposer: &Proposer<'_>, cx: &Context<'_>) {
         self.passes += 1;
         self.began_ms = cx.now.mono_ms;
         let may_read = |slot: Slot| {
@@ -140,12 +140,7 @@ impl PageSweep {
     }
 
     /// Takes the result of a scan. Returns false if it was read for something else.
-    pub(crate) fn paged(
-        &mut self,
-        page: &Page,
-        mut proposer: BatchProposer<'_>,
-        cx: &mut Context<'_>,
-    ) -> bool {
+    pub(crate) fn paged(&mut self, page: &Page, mut proposer: Proposer<'_>, cx: &mut Context<'_>) -> bool {
         if self.job.take_if(|job| *job == page.job).is_none() {
             return false;
         }
@@ -178,7 +173,7 @@ impl PageSweep {
     }
 
     /// Nominates the generations that were found, as far as the records for that are in memory.
-    fn nominate_found(&mut self, slot: Slot, proposer: &mut BatchProposer<'_>, cx: &mut Context<'_>) {
+    fn nominate_found(&mut self, slot: Slot, proposer: &mut Proposer<'_>, cx: &mut Context<'_>) {
         while let Some(found) = self.found.front_mut() {
             let generation = found.generation;
             let has_root = match has_root(slot, generation, cx) {
@@ -212,7 +207,7 @@ impl PageSweep {
         &mut self,
         slot: Slot,
         pages: (u64, Vec<Bytes>),
-        proposer: &mut BatchProposer<'_>,
+        proposer: &mut Proposer<'_>,
         cx: &mut Context<'_>,
     ) {
         self.reads_header_only = false;
@@ -230,8 +225,8 @@ impl PageSweep {
 }
 
 /// Whether this server sweeps a slot. That can end during a pass, and then its batches would preempt those of the proposer's clients.
-fn is_sweeper(slot: Slot, proposer: &BatchProposer<'_>, cx: &Context<'_>) -> bool {
-    duty_holder(slot, cx) == Some(cx.config.me) || proposer.paxos.batches.refused_by_proposer.contains(&slot)
+fn is_sweeper(slot: Slot, proposer: &Proposer<'_>, cx: &Context<'_>) -> bool {
+    duty_holder(slot, cx) == Some(cx.config.me) || proposer.paxos.refused_by_proposer.contains(&slot)
 }
 
 /// Whether this server's records lead from the header of a generation to its root.
@@ -255,18 +250,17 @@ impl PageSweep {
         (origin, timeout_ms): (Origin, u64),
         slot: Slot,
         (generation, pages): (u64, Vec<Bytes>),
-        proposer: &mut BatchProposer<'_>,
+        proposer: &mut Proposer<'_>,
         cx: &mut Context<'_>,
     ) -> OpId {
-        let (request, phase) = (
+        let kind = OperationKind::Rmw(RmwOp::new(
             RmwRequest::Sweep { generation, pages: pages.into() },
-            Phase::InSlotQueue { is_proposed: false },
-        );
-        let kind = OperationKind::Rmw(RmwOp::new(request, Level::MAJORITY, 0, phase));
+            Level::MAJORITY,
+        ));
         let at = (slot, PageId::header(generation).key(slot));
         let operation = Operation::new(origin, at, Level::MAJORITY, timeout_ms, kind, cx);
         let op = proposer.operations.insert(operation);
-        proposer.paxos.batches.push(slot, op, cx);
+        proposer.paxos.push(slot, op, cx);
         op
     }
 }
