@@ -255,8 +255,7 @@ impl Driver {
     pub(crate) fn flush_memtables_at_stop(&mut self) {
         if let Some(core) = &mut self.core {
             core.end_stop(&mut self.store);
-            self.store.touch();
-            self.serve_engine();
+            self.hand_over_batch();
         }
         let shared = self.shared.clone();
         let mailbox = &shared.mailboxes[usize::from(self.id)];
