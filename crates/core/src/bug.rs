@@ -42,27 +42,27 @@ bugs! {
     LastWriteWins,
     /// R14: a causal write's context is ignored, as if the write were blind.
     ContextIgnored,
-    /// R40: an owner stores an offer that it declines, so that the write exists with two times.
+    /// R121: all owners store an offer, even those that decline it. After one refusal the write is minted again.
     DeclinedOfferStored,
-    /// R40: a coordinator stores its write before an owner has accepted the offer.
+    /// R121: a coordinator stores its write before an owner has accepted the offer.
     OfferStoredFirst,
-    /// R40: a write is minted again as soon as one owner has declined it.
+    /// R121: a write is minted again as soon as one owner has declined it.
     MintedAgainAfterOneRefusal,
-    /// R40: an offer without an acceptance is stored at its deadline.
+    /// R121: an offer without an acceptance is stored at its deadline.
     OfferStoredAtDeadline,
-    /// R40: a write is compared only with records, and not with open proposals.
+    /// R121: a write is compared only with records, and not with open proposals.
     OfferIgnoresProposal,
-    /// R40: an offer is sent twice, and an owner that has the write declines it.
+    /// R121: an offer is sent twice, and an owner that has the write declines it.
     KnownOfferDeclined,
-    /// R40: the counter of an abandoned offer is used again.
+    /// R121: the counter of an abandoned offer is used again.
     OfferedDotReused,
     /// R41: a write whose offer was declined is minted again behind the later writes of its key.
     DeclinedWriteGoesLast,
-    /// R40: a strict write goes on unchecked if the owners are slow, as a sloppy one does.
+    /// R121: a strict write goes on unchecked if the owners are slow, as a sloppy one does.
     StrictCheckWaived,
     /// R11: a strict read counts a copy that is not synced.
     UnsyncedCopyCounts,
-    /// R40: a plain write is stored without an offer or a read phase.
+    /// R121: a plain write is stored without an offer or a read phase.
     MarkNotAsked,
     /// R11: a strict read is answered before its read repair is acknowledged.
     ReadRepairNotAwaited,
@@ -480,7 +480,25 @@ impl Bug {
     /// Whether the bug changes how an offer is made. Only the slow path has such bugs.
     #[inline(always)]
     pub(crate) fn spoils_offers(self) -> bool {
-        self.is(Bug::OfferStoredFirst) || self.is(Bug::KnownOfferDeclined) || self.is(Bug::MarkNotAsked)
+        self.stores_offers() || self.is(Bug::KnownOfferDeclined) || self.is(Bug::MarkNotAsked)
+    }
+
+    /// Whether a coordinator stores its offer before any verdict.
+    #[inline(always)]
+    pub(crate) fn stores_offers(self) -> bool {
+        self.is(Bug::OfferStoredFirst) || self.is(Bug::DeclinedOfferStored)
+    }
+
+    /// Whether one refusal is enough to mint a write again.
+    #[inline(always)]
+    pub(crate) fn mints_hastily(self) -> bool {
+        self.is(Bug::MintedAgainAfterOneRefusal) || self.is(Bug::DeclinedOfferStored)
+    }
+
+    /// Whether a strict read ignores the later writes that it meets during its repair. They would mostly hide an unchecked write.
+    #[inline(always)]
+    pub(crate) fn trusts_first_answers(self) -> bool {
+        self.is(Bug::OfferStoredFirst) || self.is(Bug::OfferStoredAtDeadline)
     }
 
     /// Bugs that break the guarantees of the sloppy level. `core/tests/coordinator/defaults` catches each step by step.

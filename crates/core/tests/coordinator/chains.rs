@@ -90,7 +90,7 @@ fn an_owner_that_was_not_sent_an_accept_gets_the_write() {
 #[test]
 fn a_commit_that_its_receiver_passes_on_fills_the_chain() {
     let shared: Relay = |(from, to, mut message)| {
-        let Body::Write { op, write } = message.body else { panic!("a write") };
+        let Body::Write { op, write, .. } = message.body else { panic!("a write") };
         message.body = Body::SharedWrite { op, pass_to: Default::default(), write };
         (from, to, message)
     };
@@ -100,7 +100,7 @@ fn a_commit_that_its_receiver_passes_on_fills_the_chain() {
 #[test]
 fn a_commit_that_was_passed_on_fills_the_chain() {
     let passed: Relay = |(from, to, mut message)| {
-        let Body::Write { op, write } = message.body else { panic!("a write") };
+        let Body::Write { op, write, .. } = message.body else { panic!("a write") };
         message.body = Body::PassedWrite { op, coordinator: from, write };
         (from, to, message)
     };

@@ -264,7 +264,7 @@ fn a_read_waits_at_an_owner_that_has_promised_the_same_ballot_to_itself() {
     let commits =
         settle_without(&mut cluster, |body| matches!(body, Body::Decided { .. } | Body::Write { .. }));
     let read = cluster.begin(third, "k", Op::Get, level(2, true));
-    cluster.settle();
+    cluster.pass(100);
     assert_eq!(cluster.replies.get(&read), None);
     deliver(&mut cluster, commits);
     assert_eq!(rmw_reply(&cluster, ticket), "2");

@@ -3,6 +3,7 @@
 use super::{
     cluster::{Cluster, layout, plain},
     hints::{all_held, back},
+    paxos::settle_without,
 };
 use clockwise_core::{
     base::ids::MemberNumber,
@@ -55,7 +56,7 @@ fn a_local_quorum_works_in_both_data_centres_while_they_are_cut_off_from_each_ot
         assert_eq!(written.receipt.required, 2);
         assert_eq!(cluster.value(other, key, STRICT_LOCAL).as_deref(), Some("v"));
     }
-    assert!(matches!(writes(&mut cluster, 1, "each", EACH), Outcome::Unknown { required: 4, .. }));
+    assert!(matches!(writes(&mut cluster, 1, "each", EACH), Outcome::Rejected(_)));
 }
 
 #[test]
@@ -73,7 +74,7 @@ fn each_quorum_refuses_while_a_data_centre_is_down_and_local_quorum_goes_on() {
 fn every_data_centre_has_what_each_quorum_has_written() {
     let mut cluster = cluster(Bug::None);
     cluster.cut = vec![(1, 3), (1, 4)];
-    assert!(matches!(writes(&mut cluster, 1, "lacks one in the east", EACH), Outcome::Unknown { .. }));
+    assert!(matches!(writes(&mut cluster, 1, "lacks one in the east", EACH), Outcome::Rejected(_)));
     cluster.cut = vec![(1, 3)];
     cluster.set(1, "key", "v", PLAIN, EACH);
     cut(&mut cluster, &[1, 2, 3], &[4, 5]);
@@ -204,8 +205,7 @@ fn a_write_goes_on_when_the_owner_that_passes_it_on_fails() {
 /// owner and the other one in the east.
 fn acknowledged_but_not_passed_on(cluster: &mut Cluster) -> (u32, u32) {
     let ticket = cluster.begin(1, "key", plain("v"), LOCAL);
-    let mut passing = cluster.hold(|body| matches!(body, Body::SharedWrite { .. }));
-    cluster.settle();
+    let mut passing = settle_without(cluster, |body| matches!(body, Body::SharedWrite { .. }));
     assert!(matches!(cluster.replies.get(&ticket), Some(Outcome::Written(_))));
     let (_, to, _) = passing.pop().expect("one copy crosses");
     assert!(passing.is_empty());

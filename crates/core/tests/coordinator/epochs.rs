@@ -4,6 +4,8 @@
 use super::{
     cluster::{Cluster, Memory, level, plain},
     layout_changes::{Change, MOVES_MS, SLOPPY, STRICT},
+    offers::decline_all,
+    paxos::settle_without,
 };
 use crate::cluster::kinds::is_write;
 use clockwise_core::{
@@ -68,8 +70,9 @@ fn an_acknowledgement_counts_for_one_record() {
 fn last_write(bug: Bug) -> Option<String> {
     let mut change = Change::begin(&[1, 2, 3], &[1, 2, 3], (3, 3), bug);
     let key = change.key(&[1, 2, 3], &[1, 2, 3]);
-    change.cluster.lost = Some(|_, body| is_write(body));
     let ticket = change.cluster.begin(1, &key, plain("first"), SLOPPY);
+    decline_all(&mut change.cluster);
+    change.cluster.lost = Some(|_, body| is_write(body));
     change.cluster.settle();
     assert_eq!(
         change.cluster.value(1, &key, STRICT).as_deref(),
@@ -278,7 +281,7 @@ fn read_after_a_lost_disk(bug: Bug) -> Option<Option<String>> {
     cluster.pass_with_disks(100);
     let ticket = cluster.begin(1, "k", plain("v"), level(3, false));
     let (to_second, rest): (Vec<_>, Vec<_>) =
-        cluster.hold(is_write).into_iter().partition(|(_, to, _)| *to == MemberNumber(2));
+        settle_without(&mut cluster, is_write).into_iter().partition(|(_, to, _)| *to == MemberNumber(2));
     cluster.queue.extend(to_second);
     cluster.settle();
     cluster.cut = vec![(1, 4), (1, 5)];

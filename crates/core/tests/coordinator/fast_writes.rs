@@ -6,7 +6,7 @@ use clockwise_core::{
     base::ids::{Actor, MemberNumber},
     bug::Bug,
     protocol::message::Body,
-    protocol::request::{Basis, Detail, Level, Op, Outcome},
+    protocol::request::{Basis, Detail, Level, Need, Op, Outcome},
     records::slot::Slot,
     records::storage::{Mutation, Storage},
     records::version::{Record, SlotMeta, Value},
@@ -44,7 +44,11 @@ fn assert_equal(cluster: &mut Cluster, value: Option<&str>) {
         .iter_mut()
         .map(|server| {
             let sums = server.store.sums(slot).map(|sums| sums.to_vec());
-            (server.store.get_from_memory(slot, b"k"), sums, server.store.live(slot))
+            (
+                server.store.get_from_memory(slot, b"k").map(|(record, _)| record),
+                sums,
+                server.store.live(slot),
+            )
         })
         .collect();
     assert!(held.iter().all(|it| *it == held[0]), "{held:?}");
@@ -118,7 +122,7 @@ fn a_write_that_claims_unused_counters_is_stored_whole_or_joined() {
         assert_eq!(overwrites_sent(&mut cluster, 1, plain("a")), 2);
         assert_eq!(slow_replicas(&cluster), 1, "only the owner that has missed a write");
         assert_equal(&mut cluster, Some("a"));
-        let stored = cluster.servers[2].store.get_from_memory(Slot::of(b"k"), b"k").unwrap();
+        let (stored, _) = cluster.servers[2].store.get_from_memory(Slot::of(b"k"), b"k").unwrap();
         let claimed = Record::decode(stored).unwrap().seen.ranges()[0];
         assert_eq!((claimed.lo, claimed.hi), (gone + 1, 8));
     }
@@ -171,7 +175,10 @@ fn each_request_on_the_slow_path_counts_once_with_its_reason() {
     assert_eq!(counted(plain("new"), TWO), []);
     assert_eq!(counted(plain("fast"), TWO), []);
     assert_eq!(counted(plain("all"), level(3, false)), [("coordinator", "level", 1)]);
-    assert_eq!(counted(Op::Get, level(2, true)), [("coordinator", "level", 1)]);
+    assert_eq!(
+        counted(Op::Get, Level { need: Need::LocalQuorum, strict: true }),
+        [("coordinator", "level", 1)]
+    );
     let causal = Op::Set { basis: BLIND, value: "v".into(), expires_ms: None };
     assert_eq!(counted(causal, TWO), [("coordinator", "command", 1)]);
     assert_eq!(counted(plain("over siblings"), TWO), [("coordinator", "record", 1)]);
@@ -191,7 +198,7 @@ fn a_late_overwrite_does_not_replace_a_later_write() {
         let late = cluster.hold(|body| matches!(body, Body::Overwrite { .. }));
         cluster.pass(10);
         overwrites_sent(&mut cluster, 2, plain("later"));
-        // An answer would begin a second round of the late write.
+        // After their refusals the late write would be minted again.
         cluster.lost = Some(|_, body| matches!(body, Body::WriteAck { .. }));
         cluster.queue.extend(late);
         cluster.settle();
@@ -230,10 +237,10 @@ const DELETE: Op = Op::Delete { basis: Basis::Plain };
 fn an_owner_that_has_missed_a_value_joins_its_tombstone() {
     let mut cluster = cluster();
     overwrites_sent(&mut cluster, 3, plain("a"));
-    cluster.lost = Some(|to, body| to == MemberNumber(3) && matches!(body, Body::Overwrite { .. }));
+    cluster.lost = Some(|to, body| to == MemberNumber(1) && matches!(body, Body::Overwrite { .. }));
     overwrites_sent(&mut cluster, 2, plain("missed"));
     cluster.lost = None;
-    assert!(flush(&mut cluster, 1));
+    cluster.run(3, "k", DELETE, TWO);
     assert_equal(&mut cluster, None);
 }
 
@@ -245,7 +252,7 @@ fn only_the_proposer_of_a_delete_reads_from_its_disk() {
     let ticket = cluster.begin(1, "k", DELETE, TWO);
     cluster.pass_with_disks(100);
     assert!(matches!(&cluster.replies[&ticket], Outcome::Written(it) if it.existed));
-    assert_eq!(cluster.servers.iter().map(|it| it.shard.stats().writes_without_lookup).sum::<u64>(), 2);
+    assert_eq!(cluster.servers.iter().map(|it| it.shard.stats().writes_without_lookup).sum::<u64>(), 3);
     assert_equal(&mut cluster, None);
 }
 

@@ -43,7 +43,7 @@ fn reads_of_a_hot_key_share_their_questions() {
     // When the key is no longer hot, each read asks for itself.
     cluster.pass(50);
     let (tickets, questions) = ask(&mut cluster, 3);
-    assert_eq!(questions, 6);
+    assert_eq!(questions, 3);
     cluster.settle();
     assert_all_read(&cluster, &tickets, "first");
 }

@@ -27,6 +27,7 @@ mod layout_changes;
 mod layouts;
 mod lists;
 mod not_owner;
+mod offers;
 mod open_proposals;
 mod origins;
 mod overtaken;
@@ -125,7 +126,7 @@ fn more_answers_than_replicas_are_refused_before_anything_is_applied() {
 fn a_peer_that_falls_silent_makes_a_write_unknown_never_failed() {
     let mut cluster = Cluster::new(3, 3, Bug::None);
     cluster.cut = vec![(2, 1), (3, 1)];
-    assert_eq!(cluster.run(1, "k", plain("v"), Level::SLOPPY), Outcome::Unknown { required: 2, acked: 1 });
+    assert_eq!(cluster.run(1, "k", plain("v"), Level::SLOPPY), Outcome::Unknown { required: 2, acked: 0 });
 }
 
 #[test]
@@ -139,7 +140,7 @@ fn a_link_that_breaks_ends_what_waits_for_it() {
 
 #[test]
 fn a_plain_write_after_another_completed_never_loses_to_its_faster_clock() {
-    for (bug, winner) in [(Bug::None, "second"), (Bug::NoSecondRound, "first")] {
+    for (bug, winner) in [(Bug::None, "second"), (Bug::MarkNotAsked, "first")] {
         let mut cluster = Cluster::new(3, 3, bug);
         cluster.servers[0].skew_ms = 400;
         // Nothing of the first write reaches s3, which creates the second one with its own slow clock.
@@ -161,7 +162,7 @@ fn a_strict_read_repairs_before_it_answers() {
     for bug in [Bug::None, Bug::ReadRepairNotAwaited] {
         let mut cluster = Cluster::new(3, 3, bug);
         cluster.cut = vec![(1, 2), (1, 3)];
-        cluster.run(1, "k", plain("v"), Level::SLOPPY);
+        cluster.run(1, "k", plain("v"), level(1, false));
         cluster.cut = vec![];
         // The answer of s2 has arrived. Its repair is not delivered yet.
         let ticket = cluster.begin(1, "k", Op::Get, level(2, true));

@@ -1,5 +1,5 @@
-//! Plain writes at sloppy levels that were beaten, and then replaced before their second round. In most tests s1 and s2
-//! hold "fast", which was written with a clock that is ahead. So it beats every first round through s3.
+//! Plain writes at sloppy levels that meet other writes of their key. In most tests s1 and s2 hold "fast", which was written with a
+//! clock that is ahead. So they decline the next offer of s3.
 
 use super::{
     cluster::{BLIND, Cluster, level, plain},
@@ -15,11 +15,9 @@ use clockwise_core::{
 
 const ALL: Level = Level { need: Need::All, strict: true };
 
-/// s1 and s2 hold "fast" for this key, and s3 has written `other` once.
+/// s1 and s2 hold "fast" for this key.
 fn with_fast(key: &str) -> Cluster {
     let mut cluster = Cluster::new(3, 3, Bug::None);
-    cluster.set(3, "other", "first", Basis::Plain, Level::SLOPPY);
-    // The clock is set only here. Otherwise the acknowledgement of s1 would have set the clock of s3 ahead too.
     cluster.servers[0].skew_ms = 400;
     cluster.cut = vec![(1, 3)];
     cluster.set(1, key, "fast", Basis::Plain, Level::SLOPPY);
@@ -27,45 +25,21 @@ fn with_fast(key: &str) -> Cluster {
     cluster
 }
 
-/// How many writes through s3 needed a second round.
-fn second_rounds(cluster: &Cluster) -> usize {
+/// How many offers of s3 all owners have declined.
+fn declined(cluster: &Cluster) -> usize {
     cluster.events.iter().filter(|event| **event == (MemberNumber(3), Event::SecondRound)).count()
 }
 
 #[test]
-fn a_beaten_write_that_another_server_overwrote_meanwhile_is_done() {
-    let mut cluster = Cluster::new(3, 3, Bug::None);
-    cluster.servers[1].skew_ms = 400;
-    // Only s2 knows this write, which has a fast clock.
-    cluster.cut = vec![(2, 1), (2, 3)];
-    cluster.set(2, "k", "fast", Basis::Plain, level(1, false));
-    // s3 reaches only s2. Its own disk is slow, so its own copy is acknowledged last.
-    cluster.cut = vec![(3, 1)];
-    cluster.servers[2].store.instant = false;
-    let ticket = cluster.begin(3, "k", plain("beaten"), Level::SLOPPY);
-    cluster.settle();
-    cluster.set(2, "k", "over both", Basis::Plain, Level::SLOPPY);
-    assert!(!cluster.replies.contains_key(&ticket));
-    let store = &mut cluster.servers[2].store;
-    (store.instant, store.durable) = (true, store.last);
-    cluster.with(3, |shard, now, store, out| shard.on_durable(now, store, out));
-    cluster.cut = vec![];
-    cluster.pass(50);
-    assert_eq!(second_rounds(&cluster), 1);
-    assert!(matches!(cluster.replies[&ticket], Outcome::Written(_)), "{:?}", cluster.replies[&ticket]);
-    assert_eq!(cluster.value(1, "k", ALL).as_deref(), Some("over both"));
-}
-
-#[test]
 fn a_set_does_not_come_back_after_the_delete_behind_it() {
-    // A client sends SET and DEL through s3 in one pipeline. The plain delete is created before the second round of the SET.
+    // A client sends SET and DEL through s3 in one pipeline.
     let mut cluster = with_fast("k");
     // At this level a delete needs no proposer.
     let local = Level { need: Need::LocalQuorum, strict: false };
     let set = cluster.begin(3, "k", plain("beaten"), local);
     let delete = cluster.begin(3, "k", Op::Delete { basis: Basis::Plain }, local);
     cluster.settle();
-    assert_eq!(second_rounds(&cluster), 2, "both were beaten");
+    assert_eq!(declined(&cluster), 1);
     assert_eq!(values(&cluster.get(2, "k", ALL).record), [""; 0]);
     for ticket in [set, delete] {
         assert!(matches!(cluster.replies[&ticket], Outcome::Written(_)), "{:?}", cluster.replies[&ticket]);
@@ -73,33 +47,18 @@ fn a_set_does_not_come_back_after_the_delete_behind_it() {
 }
 
 #[test]
-fn a_write_does_not_come_back_after_what_replaced_it_was_deleted() {
+fn an_offer_is_not_read_before_an_owner_has_accepted_it() {
     let mut cluster = with_fast("k");
-    let beaten = cluster.begin(3, "k", plain("beaten"), Level::SLOPPY);
-    // A client reads the value at s3, replaces it and deletes that, all before the first acknowledgement arrives. These
-    // are causal writes, so the mark stays that of the plain write.
-    let one = level(1, false);
-    let read = cluster.begin(3, "k", Op::Get, one);
-    let Outcome::Read(answer) = &cluster.replies[&read] else { panic!("{:?}", cluster.replies[&read]) };
-    assert_eq!(values(&answer.record), ["beaten"]);
-    let basis = Basis::Causal(answer.record.token());
-    let replaced = cluster.begin(3, "k", Op::Set { basis, value: "instead".into(), expires_ms: None }, one);
-    let Outcome::Written(answer) = &cluster.replies[&replaced] else {
-        panic!("{:?}", cluster.replies[&replaced])
-    };
-    let basis = Basis::Causal(answer.reply.token());
-    let deleted = cluster.begin(3, "k", Op::Delete { basis }, one);
-    assert!(matches!(cluster.replies[&deleted], Outcome::Written(_)));
+    let ticket = cluster.begin(3, "k", plain("beaten"), Level::SLOPPY);
+    let read = cluster.begin(3, "k", Op::Get, level(1, false));
+    assert!(matches!(&cluster.replies[&read], Outcome::Read(answer) if answer.record.is_empty()));
     cluster.settle();
-    assert_eq!(second_rounds(&cluster), 1);
-    // The client has deleted what it had read, but not "fast", which it has never seen.
-    assert_eq!(values(&cluster.get(2, "k", ALL).record), ["fast"]);
-    // "fast" beats the first round for good. So the write must not be reported as done.
-    assert_eq!(cluster.replies[&beaten], Outcome::Unknown { required: 2, acked: 0 });
+    assert!(is_done(&cluster, ticket));
+    assert_eq!(values(&cluster.get(2, "k", ALL).record), ["beaten"]);
 }
 
 #[test]
-fn a_sibling_from_the_same_server_does_not_rule_out_a_second_round() {
+fn a_causal_write_waits_for_a_declined_write_and_becomes_its_sibling() {
     let mut cluster = with_fast("k");
     let beaten = cluster.begin(3, "k", plain("beaten"), Level::SLOPPY);
     let sibling = cluster.begin(
@@ -110,27 +69,7 @@ fn a_sibling_from_the_same_server_does_not_rule_out_a_second_round() {
     );
     cluster.settle();
     assert!(is_done(&cluster, beaten) && is_done(&cluster, sibling), "{:?}", cluster.replies[&beaten]);
-    assert_eq!(values(&cluster.get(2, "k", ALL).record), ["beaten"]);
-}
-
-#[test]
-fn a_write_that_replaced_another_is_not_looked_for_among_other_keys() {
-    let mut cluster = with_fast("k");
-    let beaten = cluster.begin(3, "k", plain("beaten"), Level::SLOPPY);
-    // A later write replaces the beaten one and completes at once. A write of another key, which needs a majority, has
-    // the same dot: the second one of s3.
-    let heir = cluster.begin(3, "k", plain("heir"), level(1, false));
-    let other = cluster.begin(3, "other", plain("second"), Level::SLOPPY);
-    let Outcome::Written(answer) = &cluster.replies[&heir] else { panic!("{:?}", cluster.replies[&heir]) };
-    let heir = answer.reply.token();
-    assert!(!cluster.replies.contains_key(&other), "it is under way");
-    cluster.settle();
-    assert_eq!(second_rounds(&cluster), 1);
-    let Outcome::Written(answer) = &cluster.replies[&other] else { panic!("{:?}", cluster.replies[&other]) };
-    assert_eq!(answer.reply.token().seen, heir.seen, "the test is about equal dots");
-    // The later write was made with one copy only and lost to "fast". So nothing is known about the beaten write.
-    assert_eq!(values(&cluster.get(2, "k", ALL).record), ["fast"]);
-    assert_eq!(cluster.replies[&beaten], Outcome::Unknown { required: 2, acked: 0 });
+    assert_eq!(values(&cluster.get(2, "k", ALL).record), ["beaten", "beside"]);
 }
 
 /// Requests on one key through all servers at once, over links of very different speeds. Nothing fails. Returns their tickets, and the

@@ -407,7 +407,9 @@ fn a_plain_write_after_an_answered_change_wins_whatever_the_clocks_say() {
     settle_without(&mut cluster, is_write);
     assert!(matches!(cluster.replies[&ticket], Outcome::Written(_)));
     change_without_its_write(&mut cluster, "+2", "42");
+    cluster.link(third, first, LinkState::Down);
     cluster.set(third, "k", "50", Basis::Plain, level(2, false));
+    cluster.link(third, first, LinkState::Up);
     cluster.cut.clear();
     cluster.pass(3_000);
     for at in [first, second, third] {

@@ -1,7 +1,9 @@
-//! Strict plain writes ask a majority for its marks before they are created.
+//! Where no offer can check a plain write, it asks a majority for its marks before it is minted.
 
 use super::{
     cluster::{Cluster, Sent, layout, level, plain},
+    offers::decline_all,
+    paxos::settle_without,
     values,
 };
 use clockwise_core::{
@@ -22,82 +24,63 @@ fn written(cluster: &Cluster, ticket: Ticket) -> WriteAnswer {
     }
 }
 
-/// Two writes of one key through s1, the second right behind the first. Returns both, and the questions of the first
-/// one, which are not delivered yet.
-fn pipelined(cluster: &mut Cluster) -> (Ticket, Vec<Sent>, Ticket) {
-    let first = cluster.begin(1, "k", plain("first"), STRICT);
-    let held = cluster.hold(|body| matches!(body, Body::Read { .. }));
-    assert_eq!(held.len(), 2, "one question to each of the others");
-    let second = cluster.begin(1, "k", plain("second"), STRICT);
-    (first, held, second)
+fn is_question(body: &Body) -> bool {
+    matches!(body, Body::Read { .. })
+}
+
+/// Five owners, and writes of one key through s1, one right behind the other. Returns the questions of the first one, which are not
+/// delivered yet.
+fn pipelined<const N: usize>(values: [&str; N]) -> (Cluster, [Ticket; N], Vec<Sent>) {
+    let mut cluster = Cluster::new(5, 5, Bug::None);
+    let tickets = values.map(|value| cluster.begin(1, "k", plain(value), STRICT));
+    let held = cluster.hold(is_question);
+    assert_eq!(held.len(), 4, "one question to each of the others");
+    (cluster, tickets, held)
 }
 
 fn assert_in_order(cluster: &mut Cluster, first: Ticket, second: Ticket) {
     let (first, second) = (written(cluster, first), written(cluster, second));
     assert!(first.time < second.time, "{first:?} {second:?}");
     assert!(first.reply.token().seen.is_subset(&second.reply.token().seen), "{first:?} {second:?}");
-    assert_eq!(values(&cluster.get(2, "k", level(3, true)).record), ["second"]);
 }
 
 #[test]
-fn a_pipeline_keeps_its_order_when_the_second_answer_comes_first() {
-    let mut cluster = Cluster::new(3, 3, Bug::None);
-    let (first, held, second) = pipelined(&mut cluster);
+fn what_was_asked_before_another_write_began_does_not_answer_it() {
+    let (mut cluster, [first, second], held) = pipelined(["first", "second"]);
+    cluster.queue.extend(held);
+    (0..4).for_each(|_| cluster.deliver());
+    let later = settle_without(&mut cluster, is_question);
+    assert_eq!(later.len(), 4);
+    written(&cluster, first);
+    assert!(!cluster.replies.contains_key(&second));
+    cluster.queue.extend(later);
     cluster.settle();
+    assert_in_order(&mut cluster, first, second);
+    assert_eq!(values(&cluster.get(2, "k", STRICT).record), ["second"]);
+}
+
+#[test]
+fn writes_that_wait_together_share_a_read_phase() {
+    let (mut cluster, [first, second, third], held) = pipelined(["first", "second", "third"]);
     cluster.queue.extend(held);
     cluster.settle();
     assert_in_order(&mut cluster, first, second);
-    let mints = cluster.servers[0].store.last;
-    assert_eq!(mints, 2, "late answers to the first question change nothing");
+    assert_in_order(&mut cluster, second, third);
+    assert_eq!(cluster.servers[0].store.last, 2, "the second write is never stored");
+    assert_eq!(values(&cluster.get(2, "k", STRICT).record), ["third"]);
 }
 
 #[test]
-fn a_pipeline_keeps_its_order_when_the_first_answer_never_comes() {
-    let mut cluster = Cluster::new(3, 3, Bug::None);
-    let (first, _, second) = pipelined(&mut cluster);
-    cluster.settle();
-    assert_in_order(&mut cluster, first, second);
-    // The first write's deadline changes nothing either. Its question ends without an answer.
-    cluster.pass(6_000);
-    assert_eq!(values(&cluster.get(2, "k", level(3, true)).record), ["second"]);
-    assert_eq!(cluster.servers[0].shard.stats().operations, 0);
-}
-
-#[test]
-fn a_question_that_fails_after_a_later_one_answered_it_ends_nothing() {
-    let mut cluster = Cluster::new(3, 3, Bug::None);
-    // The log of s1 is slow, and nothing reaches s3. So both writes are created and have one acknowledgement each.
-    cluster.servers[0].store.instant = false;
-    let (first, held, second) = pipelined(&mut cluster);
-    cluster.cut = vec![(1, 3)];
-    cluster.settle();
-    assert_eq!(cluster.servers[0].store.last, 2);
+fn a_write_asks_for_itself_when_the_read_phase_before_it_fails() {
+    let (mut cluster, [first, second], held) = pipelined(["first", "second"]);
     for (requester, asked, mut message) in held {
         let Body::Read { op, .. } = message.body else { panic!("{message:?}") };
         message.body = Body::ReadAck { op, verdict: ReadVerdict::Refused };
         cluster.queue.push_back((asked, requester, message));
     }
     cluster.settle();
-    assert!(!cluster.replies.contains_key(&first), "{:?}", cluster.replies[&first]);
-    let store = &mut cluster.servers[0].store;
-    (store.instant, store.durable) = (true, store.last);
-    cluster.with(1, |shard, now, store, out| shard.on_durable(now, store, out));
-    cluster.cut = vec![];
-    assert_in_order(&mut cluster, first, second);
-}
-
-#[test]
-fn what_was_asked_before_another_write_began_does_not_answer_it() {
-    let mut cluster = Cluster::new(3, 3, Bug::None);
-    let (first, held, second) = pipelined(&mut cluster);
-    let later = cluster.hold(|body| matches!(body, Body::Read { .. }));
-    cluster.queue.extend(held);
-    cluster.settle();
-    written(&cluster, first);
-    assert!(!cluster.replies.contains_key(&second));
-    cluster.queue.extend(later);
-    cluster.settle();
-    assert_in_order(&mut cluster, first, second);
+    assert!(matches!(cluster.replies[&first], Outcome::Rejected(Rejected::NoQuorum { .. })));
+    assert!(!written(&cluster, second).existed);
 }
 
 fn assert_nothing_anywhere(cluster: &Cluster) {
@@ -108,31 +91,22 @@ fn assert_nothing_anywhere(cluster: &Cluster) {
 
 #[test]
 fn a_strict_write_whose_question_finds_no_majority_is_rejected() {
-    // The others do not answer. A sloppy write would end as unknown.
-    let mut cluster = Cluster::new(3, 3, Bug::None);
-    cluster.cut = vec![(2, 1), (3, 1)];
-    let outcome = cluster.run(1, "k", plain("v"), STRICT);
-    assert_eq!(outcome, Outcome::Rejected(Rejected::Overloaded), "no client repeats it at once");
-    assert_nothing_anywhere(&cluster);
-    // The links break.
-    let mut cluster = Cluster::new(3, 3, Bug::None);
-    let ticket = cluster.begin(1, "k", plain("v"), STRICT);
+    let (mut cluster, [ticket], _) = pipelined(["v"]);
     cluster.stop(2);
-    assert!(!cluster.replies.contains_key(&ticket));
     cluster.stop(3);
-    assert_eq!(cluster.replies[&ticket], Outcome::Rejected(Rejected::NoQuorum { required: 2, alive: 1 }));
-    cluster.settle();
+    assert!(!cluster.replies.contains_key(&ticket));
+    cluster.stop(4);
+    assert_eq!(cluster.replies[&ticket], Outcome::Rejected(Rejected::NoQuorum { required: 3, alive: 1 }));
     cluster.pass(6_000);
     assert_nothing_anywhere(&cluster);
 }
 
 #[test]
 fn no_write_of_a_pipeline_lands_when_none_gets_its_answer() {
-    let mut cluster = Cluster::new(3, 3, Bug::None);
-    let (first, _, second) = pipelined(&mut cluster);
-    cluster.cut = vec![(2, 1), (3, 1)];
+    let (mut cluster, tickets, _) = pipelined(["first", "second"]);
+    cluster.lost = Some(|_, body| is_question(body));
     cluster.pass(6_000);
-    for ticket in [first, second] {
+    for ticket in tickets {
         assert_eq!(cluster.replies[&ticket], Outcome::Rejected(Rejected::Overloaded));
     }
     assert_nothing_anywhere(&cluster);
@@ -165,6 +139,9 @@ fn a_new_layout_between_question_and_mint_makes_a_write_ask_again() {
     cluster.cut = vec![];
     // s1 does not know the next layout yet, and neither do the servers that it asks.
     let ticket = cluster.begin(1, &key, plain("after"), STRICT);
+    assert!(cluster.load(1), "the record for its offer");
+    decline_all(&mut cluster);
+    cluster.settle();
     assert!(cluster.load(1), "its own answer");
     cluster.settle();
     // The write waits for the disk before it can be created. Then the layout arrives.

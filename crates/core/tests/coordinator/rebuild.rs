@@ -10,7 +10,7 @@ use clockwise_core::{
     base::ids::{Actor, Dot, Epoch, MemberNumber},
     bug::Bug,
     limits::{DELIVERED_WRITES, EXCHANGE_BYTES, HEDGE_MS, REBUILD_REST_MS, SALVAGE_PATIENCE_MS},
-    protocol::message::{Body, ListEnd, Message, OpId, Watermarks, WriteVerdict},
+    protocol::message::{Body, ListEnd, Message, OpId, Terms, Watermarks, WriteVerdict},
     protocol::outbox::{Event, Outbox},
     protocol::request::{Basis, Level, Op, Outcome},
     records::slot::Slot,
@@ -94,9 +94,9 @@ fn a_write(key: &'static [u8], time: Hlc) -> Write {
     }
 }
 
-/// Offers a write to server 1 and returns its verdict.
+/// Sends a write to server 1 and returns its verdict.
 fn offer(cluster: &mut Cluster, write: Write) -> Option<WriteVerdict> {
-    let body = Body::Write { op: OpId(77), write: write.into() };
+    let body = Body::Write { op: OpId(77), terms: Terms::Store, write: write.into() };
     let message = Message { epoch: Epoch(1), deadline_ms: 1_000, time: Hlc(1), slot: Some(slot()), body };
     let mut answered = Outbox::default();
     cluster.with(1, |shard, now, store, out| {
@@ -249,10 +249,12 @@ fn requests_go_to_other_owners_during_a_rebuild() {
         "s3 may know more than s2"
     );
     assert_eq!(cluster.servers[0].shard.rebuilds_wait_for().get(&MemberNumber(3)), Some(&1));
-    // s1 forwards. For reads s2 and s3 are a majority, for writes s1 and s2.
+    // s1 forwards, and s2 and s3 are a majority.
     assert_eq!(cluster.value(1, "{tag}a", MAJORITY).as_deref(), Some("value"));
     set(&mut cluster, 1, "{tag}b", "written meanwhile");
     assert_eq!(cluster.value(2, "{tag}b", MAJORITY).as_deref(), Some("written meanwhile"));
+    // s1 declines an offer, and buffers the write once s3 has accepted it.
+    cluster.set(2, "{tag}b", "at all owners", Basis::Plain, level(3, true));
     assert!(cluster.servers[0].shard.stats().rebuild.writes_buffered > 0);
     assert!(matches!(cluster.run(1, "{tag}a", Op::Get, level(3, true)), Outcome::Rejected(_)));
     heal(&mut cluster);

@@ -1,4 +1,4 @@
-//! Sloppy reads that ask only as many owners as they need, and what happens if one of these does not answer.
+//! Reads that ask only as many owners as they need, and what happens if one of these does not answer.
 
 use super::cluster::{Cluster, level};
 use clockwise_core::{
@@ -45,9 +45,8 @@ fn a_read_asks_one_of_two_others() {
         assert!(is_read(&cluster, ticket));
         assert_eq!(cluster.servers[0].shard.stats().operations, 0);
     }
-    // A strict read waits for the repair of owners, so it needs to know which are behind.
     cluster.begin(1, "k", Op::Get, level(2, true));
-    assert_eq!(cluster.queue.len(), 2);
+    assert_eq!(cluster.queue.len(), 1);
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use super::{TAG, feed, messages, ping};
 use clockwise_core::{
     base::ids::{Epoch, MemberNumber},
-    protocol::message::{Body, BodyRef, Message, MessageRef, OpId, OpRef, Stamp, Watermarks},
+    protocol::message::{Body, BodyRef, Message, MessageRef, OpId, OpRef, Stamp, Terms, Watermarks},
     protocol::request::{Ack, Level},
     records::slot::Slot,
     records::tree::{Fingerprint, ReadProof},
@@ -18,12 +18,12 @@ use fastrand::Rng;
 
 const STAMP: Stamp =
     Stamp { epoch: Epoch(1), sender: MemberNumber(2), incarnation: 3, fence: Hlc(4), watermark: Hlc(5) };
-const BODIES: [BodyRef<'_>; 8] = [
+const BODIES: [BodyRef<'_>; 13] = [
     BodyRef::Taken { durable: false },
     BodyRef::Taken { durable: true },
-    BodyRef::Overwrite { key: b"k", over: b"ov", change: 6, record: b"rec" },
-    BodyRef::Read { key: b"key", digest: Fingerprint::Digest(7) },
-    BodyRef::Read { key: b"key", digest: Fingerprint::Proof(ReadProof(7)) },
+    BodyRef::Overwrite { terms: Terms::Store, key: b"k", over: b"ov", change: 6, record: b"rec" },
+    BodyRef::Read { key: b"key", digest: Fingerprint::Digest(7), durable: false },
+    BodyRef::Read { key: b"key", digest: Fingerprint::Proof(ReadProof(7)), durable: false },
     BodyRef::Same(STAMP),
     BodyRef::Attached {
         watermarks: Watermarks { fence: Hlc(4), watermark: Hlc(5) },
@@ -31,6 +31,11 @@ const BODIES: [BodyRef<'_>; 8] = [
         write: b"write",
     },
     BodyRef::AttachedAck { number: 8 },
+    BodyRef::Overwrite { terms: Terms::Offer, key: b"k", over: b"ov", change: 6, record: b"rec" },
+    BodyRef::Overwrite { terms: Terms::EagerOffer, key: b"k", over: b"ov", change: 6, record: b"rec" },
+    BodyRef::Accepted,
+    BodyRef::Read { key: b"key", digest: Fingerprint::Digest(7), durable: true },
+    BodyRef::Read { key: b"key", digest: Fingerprint::Proof(ReadProof(7)), durable: true },
 ];
 
 fn message(body: BodyRef<'_>) -> Message {
@@ -59,7 +64,7 @@ fn envelope(messages: &[u8]) -> Vec<u8> {
     [&bytes[..], &crc32c::crc32c(&bytes).to_le_bytes()].concat()
 }
 
-fn golden() -> [Vec<u8>; 8] {
+fn golden() -> [Vec<u8>; 13] {
     let entry = |code, rest: &[&[u8]]| {
         [&[code, 2, 1, 9, 0, 0, 0][..], &10u64.to_le_bytes(), &11u64.to_le_bytes(), &rest.concat()].concat()
     };
@@ -72,6 +77,11 @@ fn golden() -> [Vec<u8>; 8] {
         entry(4, &[&1u64.to_le_bytes(), &[2, 0, 0, 0, 3, 0, 0, 0], &4u64.to_le_bytes(), &5u64.to_le_bytes()]),
         entry(5, &[&4u64.to_le_bytes(), &5u64.to_le_bytes(), &7u128.to_le_bytes(), &[5, 0], b"write"]),
         entry(6, &[&8u64.to_le_bytes()]),
+        entry(7, &[&6u128.to_le_bytes(), &[1, 0, 2, 0, 3, 0], b"kovrec"]),
+        entry(8, &[&6u128.to_le_bytes(), &[1, 0, 2, 0, 3, 0], b"kovrec"]),
+        entry(9, &[]),
+        entry(67, &[&7u128.to_le_bytes(), &[3, 0], b"key"]),
+        entry(108, &[&7u128.to_le_bytes(), &[3, 0], b"key"]),
     ]
 }
 
@@ -89,9 +99,9 @@ fn golden_forwarded_requests_and_their_answer() {
         durable,
     });
     let read = |is_whole| BodyRef::DirectReadAck { watermark: Hlc(5), is_whole, record: b"r" };
-    let ask = |is_whole| BodyRef::DirectRead { key: b"k", is_whole };
+    let ask = |is_whole, durable| BodyRef::DirectRead { key: b"k", is_whole, durable };
     let written = |existed| BodyRef::Written { acks, existed, head: b"h" };
-    let cases: [(u8, BodyRef<'_>, &[u8]); 12] = [
+    let cases: [(u8, BodyRef<'_>, &[u8]); 14] = [
         (32, BodyRef::Changed { reply: b"r", acks }, b"\x01\0\0\0\x01\x03\0\0\0\x03\x01\0r"),
         (33, forward(OpRef::Get), b"\x05\0\x07\0\0\0\x01\0\0\0k"),
         (34, forward(OpRef::Set(b"v", None)), b"\x05\0\x07\0\0\0\x01\0\x01\0kv"),
@@ -102,8 +112,10 @@ fn golden_forwarded_requests_and_their_answer() {
         (39, written(true), b"\x01\0\0\0\x01\x03\0\0\0\x03\x01\0h"),
         (40, read(false), b"\x05\0\0\0\0\0\0\0\x01\0r"),
         (41, read(true), b"\x05\0\0\0\0\0\0\0\x01\0r"),
-        (42, ask(false), b"\x01\0k"),
-        (43, ask(true), b"\x01\0k"),
+        (42, ask(false, false), b"\x01\0k"),
+        (43, ask(true, false), b"\x01\0k"),
+        (106, ask(false, true), b"\x01\0k"),
+        (107, ask(true, true), b"\x01\0k"),
     ];
     for (code, body, rest) in cases {
         let entry = [&[code], &golden()[0][1..], rest].concat();
@@ -113,7 +125,7 @@ fn golden_forwarded_requests_and_their_answer() {
     }
     for (kind, body, end) in [
         (70, read(true), &b"\x05\0\0\0\0\0\0\0\x01r"[..]),
-        (79, ask(true), b"\x01k\x01"),
+        (79, ask(true, false), b"\x01k\x01\0"),
         (71, written(true), b"\x02\x01\x01\x03\x03\x01h"),
     ] {
         let bytes = super::frame(&message(body));
@@ -142,8 +154,15 @@ fn messages_keep_their_order_among_other_frames_and_epochs() {
 
 #[test]
 fn batches_and_their_messages_have_limits() {
-    let write =
-        |length| message(BodyRef::Overwrite { key: b"", over: b"", change: 0, record: &vec![1; length] });
+    let write = |length| {
+        message(BodyRef::Overwrite {
+            terms: Terms::Store,
+            key: b"",
+            over: b"",
+            change: 0,
+            record: &vec![1; length],
+        })
+    };
     assert_eq!((batchable(&write(BATCHED_BYTES.real + 1)), batchable(&ping())), (None, None));
     let sent = vec![write(BATCHED_BYTES.real); 50];
     let bytes = encode(&sent);

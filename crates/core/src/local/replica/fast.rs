@@ -7,7 +7,9 @@
 //!
 //! [`Context::fast_record`] is the guard. After a [`SlowReason`] nothing has changed, and the caller takes the slow path.
 
-use super::{Context, KnownFlushes, NotedIntents, Offers, SlowReason, record::SCRATCH_BYTES};
+use super::{
+    Context, KnownFlushes, NotedIntents, Offers, SlowReason, batch::SlotVersion, record::SCRATCH_BYTES,
+};
 use crate::{
     base::copies::Copies,
     base::ids::{Lsn, MemberNumber},
@@ -53,6 +55,23 @@ pub(crate) struct Overwrite {
 impl Overwrite {
     pub(crate) fn parts(&self) -> (&[u8], u128, &[u8]) {
         (&self.over, self.change, &self.record)
+    }
+
+    /// Stores an overwrite that this server has computed under this version of the slot. While that lasts, the old record is the same.
+    #[inline]
+    pub(crate) fn store_own(
+        (slot, key): (Slot, &[u8]),
+        (over, change, record): (&[u8], u128, &[u8]),
+        version: SlotVersion,
+        cx: &mut Context<'_>,
+    ) -> Result<Lsn, SlowReason> {
+        if matches!(over, [WITH_DIGEST | WITH_PROOF, ..]) || version != SlotVersion::of(slot, cx) {
+            return cx.store_overwrite((slot, key), (over, change, record));
+        }
+        cx.allows_fast(slot, key, RecordUse::Write(Record::time_of(record).ok_or(SlowReason::Record)?))?;
+        crate::slow_assert!(cx.store.get_from_memory(slot, key).is_none_or(|it| it.0.starts_with(over)));
+        let sums = cx.tree_changed(slot, key, 0, Item::default(), Item::of_leaf(change));
+        Ok(cx.store.apply(slot, &[Mutation::Put { key, record, live: 0, sums: &sums }]))
     }
 
     #[inline]

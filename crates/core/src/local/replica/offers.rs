@@ -1,4 +1,4 @@
-//! Offers at the replica (rule R40): whether this owner accepts one, and the dots of those that it has made itself.
+//! Offers at the replica (rule R121): whether this owner accepts one, and the dots of those that it has made itself.
 //!
 //! A coordinator stores its write only after another owner has accepted it. Until then the dot is in no record here, so this table
 //! reserves it: the key gets no other write, and a repair that brings the dot is no sign of amnesia (rule R18).

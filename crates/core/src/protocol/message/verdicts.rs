@@ -37,7 +37,7 @@ pub struct StampedRecord {
 pub enum Terms {
     /// Always: the order of the write is settled.
     Store,
-    /// Only if the write is above all plain writes and proposals that the owner has of the key (rule R40).
+    /// Only if the write is above all plain writes and proposals that the owner has of the key (rule R121).
     Offer,
     /// The same, and the coordinator wants to hear of the acceptance before the owner's sync, so that its own sync overlaps with that one.
     EagerOffer,

@@ -55,7 +55,7 @@ impl Coordinator {
         let overwrite =
             header.and_then(|header| cx.prepare_overwrite(slot, &write, &current.encoded, &header));
         if let Plan::Offer(recipients) = plan {
-            if cx.config.bug.is(Bug::OfferStoredFirst) {
+            if cx.config.bug.stores_offers() {
                 let _ = cx.keep(slot, &key, &before, &current.record);
             }
             return self.offer(op, recipients, write, overwrite, cx);

@@ -1,4 +1,4 @@
-//! Offers: a linearizable plain write in one round trip (rule R40).
+//! Offers: a linearizable plain write in one round trip (rule R121).
 //!
 //! A write may enter a record only if its time is above the marks that a majority had after the write began. The coordinator mints the write
 //! above its own mark, and *offers* it to the owners that complete a majority. An owner stores it only if it is above that owner's mark too.
@@ -11,9 +11,10 @@
 
 use super::{
     Coordinator,
-    operation::{Check, LocalCopy, Minted, Offer, Operation, OperationKind, WriteStage},
+    operation::{Again, Check, LocalCopy, Minted, Offer, Operation, OperationKind, WriteStage},
     remaining_ms,
     roles::healthy_stand_ins,
+    stand_in::coordinates_as_stand_in,
     take,
 };
 use crate::{
@@ -81,6 +82,11 @@ impl Operation {
             }
             _ => Plan::Store,
         }
+    }
+
+    /// Whether this server is still one that mints the write.
+    pub(super) fn may_mint(&self, cx: &Context<'_>) -> bool {
+        cx.owns(self.slot) || coordinates_as_stand_in(self.level, self.slot, cx)
     }
 
     /// Whether a write may go on without its check if the owners do not answer.
@@ -172,7 +178,7 @@ impl Coordinator {
             }
         }
         take(&mut write.offered_to, from);
-        let is_hasty = cx.config.bug.is(Bug::MintedAgainAfterOneRefusal) && offer.learned.is_some();
+        let is_hasty = cx.config.bug.mints_hastily() && offer.learned.is_some();
         if is_hasty || write.offered_to.is_empty() && !offer.may_exist {
             self.offer_declined(op, cx);
         } else if write.offered_to.is_empty() && may_waive && offer.learned.is_none() {
@@ -275,19 +281,24 @@ impl Coordinator {
             offer.learned.map_or(Check::ByReadPhase, |learned| Check::Passed(offer.write.epoch, learned));
         let mut group = core::mem::take(&mut write.followers);
         group.push(op);
-        // Both bugs leave the write at an owner, and with its dot reused they would be found too easily.
-        match cx.config.bug.is(Bug::DeclinedOfferStored) || cx.config.bug.is(Bug::MintedAgainAfterOneRefusal)
-        {
+        // These bugs leave the write at an owner, and with its dot reused they would be found too easily.
+        match cx.config.bug.mints_hastily() {
             true => Offers::abandon(&key, cx),
             false => Offers::close(&key, cx),
         }
         cx.out.events.push(Event::SecondRound);
-        for op in group.into_iter().rev() {
+        for &op in group.iter().rev() {
             let Some(write) = self.operations.write(op) else { continue };
             (write.stage, write.check) = (WriteStage::Waiting, check.clone());
             match cx.config.bug.is(Bug::DeclinedWriteGoesLast) {
                 true => self.lines.push(&key, op),
                 false => self.lines.push_front(&key, op),
+            }
+        }
+        // A new layout may have taken the slot away during the offer.
+        for op in group {
+            if self.operations.get(op).is_some_and(|it| !it.may_mint(cx)) {
+                self.requeue(op, Again::Soon, cx);
             }
         }
         self.lines.resume(&key, cx);

@@ -504,7 +504,7 @@ impl Coordinator {
     fn read_again(&mut self, op: OpId, cx: &mut Context<'_>) -> bool {
         let strict = self.operations.expand_mut(op).is_some_and(|operation| operation.level.strict);
         let Some(read) = self.reading(op) else { return false };
-        if !strict || read.answered || read.again >= READS_AGAIN {
+        if !strict || read.answered || read.again >= READS_AGAIN || cx.config.bug.trusts_first_answers() {
             return false;
         }
         self.restart_read(op, cx);

@@ -115,7 +115,7 @@ impl Coordinator {
         let Some(operation) = self.operations.expand_mut(op) else { return };
         let required = cx.needed(operation.slot, operation.level.need);
         operation.epoch = epoch;
-        let may_create = cx.owns(operation.slot) || cx.stands_in(operation.slot);
+        let may_create = operation.may_mint(cx);
         match &mut operation.kind {
             // This server may no longer mint the write, so a current owner does.
             OperationKind::Write(write) if write.is_in_line() && !may_create => {

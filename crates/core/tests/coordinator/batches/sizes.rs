@@ -71,7 +71,7 @@ fn repair_and_the_scrub_restore_the_size_and_a_checked_delete_frees_it() {
     scene.pass(20_000, &ALL, &[]);
     assert_eq!(sizes(&scene), [70; 3]);
     // Eviction for disk space deletes in this way.
-    let stored = scene.cluster.servers[0].store.get_from_memory(slot, &key(1)).expect("in memory");
+    let (stored, _) = scene.cluster.servers[0].store.get_from_memory(slot, &key(1)).expect("in memory");
     let basis = Basis::Checked(Record::decode(stored).expect("a record").token());
     scene.request(&[C, A, B], key(1), Op::Delete { basis });
     assert_eq!(sizes(&scene), [0; 3]);

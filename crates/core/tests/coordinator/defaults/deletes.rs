@@ -16,7 +16,7 @@ fn of_those_who_delete_a_value_at_once_one_finds_it() {
         let tickets = owners.map(|at| begin(&mut cluster, at, DELETE));
         tickets.into_iter().filter(|ticket| end(&mut cluster, *ticket) == "replaced").count()
     };
-    assert_eq!([Bug::None, Bug::DeleteAnywhere].map(winners), [1, 3]);
+    assert_eq!([Bug::None, Bug::DeleteAnywhere].map(winners), [1, 2]);
 }
 
 #[test]

@@ -24,7 +24,7 @@ use crate::{
     base::ids::{Epoch, Lsn, MemberNumber},
     base::small_sort::SmallSort,
     limits::{LARGE_MESSAGE_BYTES, STORED_KEY_BYTES},
-    local::replica::{Context, Offers, Overwrite, RecordUse, SlowReason},
+    local::replica::{Context, Offers, Overwrite, RecordUse, SlowReason, batch::SlotVersion},
     protocol::message::{Body, OpId},
     protocol::request::{
         Ack, Basis, Detail, FastKind, FastOutcome, Level, Op, Outcome, ReadAnswer, Receipt, Reply, Request,
@@ -209,7 +209,8 @@ impl Coordinator {
         };
         let (write, existed, overwrite) = mint_overwrite(client, cx)?;
         Offers::open(key, write.dot, cx);
-        let state = FastState::Offered { over: overwrite.over.clone(), change: overwrite.change, existed };
+        let (over, version) = (overwrite.over.clone(), SlotVersion::of(slot, cx));
+        let state = FastState::Offered { over, change: overwrite.change, version, existed };
         let (op, left_ms) = self.operations.insert_fast(client, overwrite.record.clone(), others, state, cx);
         let body = overwrite.into_body(op, terms(&others, cx), key.clone());
         cx.send_all(Members::from(&others), Some(slot), left_ms, body);

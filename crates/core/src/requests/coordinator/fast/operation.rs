@@ -8,7 +8,7 @@ use super::{ClientRequest, are_live};
 use crate::{
     base::ids::MemberNumber,
     bug::Bug,
-    local::replica::{Context, Offers},
+    local::replica::{Context, Offers, Overwrite},
     protocol::message::{Body, OpId, Stamp},
     protocol::request::{Ack, FastKind, FastOutcome},
     protocol::task::Waiter,
@@ -59,11 +59,15 @@ impl Operations {
         let Some(Operation { key, slot, kind: OperationKind::Fast(fast), .. }) = self.get_mut(op) else {
             return false;
         };
-        let FastState::Offered { ref over, change, existed } = fast.state else { return fast.is_write() };
+        let FastState::Offered { ref over, change, version, existed } = fast.state else {
+            return fast.is_write();
+        };
         if !fast.others.contains(&from) {
             return false;
         }
-        let Ok(lsn) = cx.store_overwrite((*slot, key), (over, change, &fast.record)) else { return false };
+        let Ok(lsn) = Overwrite::store_own((*slot, key), (over, change, &fast.record), version, cx) else {
+            return false;
+        };
         Offers::close(key, cx);
         let mut first = None;
         match cx.may_answer(lsn) {

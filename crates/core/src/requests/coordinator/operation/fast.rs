@@ -3,7 +3,7 @@
 use super::{LocalCopy, Minted, Offer, Operation, OperationKind, ReadOp, ReplicaRead, WriteOp, WriteStage};
 use crate::{
     base::ids::{Lsn, MemberNumber},
-    local::replica::Overwrite,
+    local::replica::{Overwrite, batch::SlotVersion},
     protocol::message::Stamp,
     protocol::request::{Ack, Basis},
     records::version::{Record, Write},
@@ -26,7 +26,7 @@ pub(crate) struct FastOp {
 #[derive(Debug)]
 pub(crate) enum FastState {
     /// Both other owners have the write as an offer. With the record, the first two fields are its [`Overwrite`].
-    Offered { over: Bytes, change: u128, existed: bool },
+    Offered { over: Bytes, change: u128, version: SlotVersion, existed: bool },
     /// An owner has accepted: the log position of this server's copy, whether the key had a value, and the first acknowledgement.
     Stored { lsn: Lsn, existed: bool, first: Option<Ack> },
     /// The stamp of this server's record.
@@ -64,7 +64,7 @@ impl Operation {
             )
         };
         self.kind = match *state {
-            FastState::Offered { ref over, change, existed } => {
+            FastState::Offered { ref over, change, existed, .. } => {
                 let (write, mut general) = general(existed);
                 general.stage = Offer::stage(
                     write,

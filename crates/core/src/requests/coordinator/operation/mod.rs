@@ -275,7 +275,7 @@ pub(crate) enum WriteStage {
     Sent(Minted),
 }
 
-/// Whether a plain write is known to be above all writes that were complete when it began (rule R40).
+/// Whether a plain write is known to be above all writes that were complete when it began (rule R121).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Check {
     /// Not yet. An offer may show it.

@@ -51,9 +51,12 @@ pub(in super::super) struct LoadedRecords {
 pub(crate) struct SlotVersion(u32);
 
 impl SlotVersion {
+    #[inline]
     pub(crate) fn of(slot: Slot, cx: &mut Context<'_>) -> SlotVersion {
         let versions = &mut cx.replica.acceptor.batches.loaded.versions;
-        versions.resize(usize::from(SLOTS), SlotVersion(0));
+        if versions.is_empty() {
+            versions.resize(usize::from(SLOTS), SlotVersion(0));
+        }
         versions[usize::from(slot.number())]
     }
 }
