@@ -267,7 +267,7 @@ fn refusal(view: &StatusView) -> Option<String> {
 /// A verdict, as the rest of a sentence about the server. `None` if it is fit.
 pub fn unfitness(fitness: Fitness) -> Option<&'static str> {
     match fitness {
-        Fitness::Fit => None,
+        Fitness::Fit | Fitness::Slow | Fitness::Blocked => None,
         Fitness::Behind => Some("is catching up"),
         Fitness::PacketLoss => Some("loses packets"),
         Fitness::HungDisk => Some("has a hung disk"),

@@ -11,8 +11,10 @@ pub const UNRESPONSIVE_MS: (u64, u64) = (180, 750);
 pub const SILENT_BEFORE_MS: u64 = UNRESPONSIVE_MS.0 - 3 * EARLY_PING_MS;
 /// A late answer to a ping gives its peer more time for this long, in milliseconds.
 pub const LATENESS_MEMORY_MS: u64 = 10_000;
-/// A shard that has waited this long for its log or its identity file leaves the proposals of namespaces to other owners, in milliseconds.
+/// A shard that has waited this long for its log or its identity file is blocked, in milliseconds.
 pub const LOG_STALL_MS: u64 = 250;
+/// The same, however long its peers wait for their disks.
+pub const LONGEST_LOG_STALL_MS: u64 = 750;
 /// A link is broken when servers have disagreed on a peer for this long, in milliseconds. Idle servers notice a failed peer late.
 pub const BROKEN_LINK_MS: u64 = 1_000;
 /// The same in a namespace, where a needless change of the proposer causes no error.

@@ -5,35 +5,29 @@
 
 use crate::{
     base::{ids::MemberNumber, small_map::SmallMap},
-    limits::{SILENT_MS, SLOW_MEMORY_MS},
-    protocol::message::Reach,
+    limits::SILENT_MS,
 };
 use alloc::{collections::BTreeMap, vec::Vec};
 
 /// What this shard and its peers say of their links.
 #[derive(Debug, Default)]
 pub(crate) struct Connectivity {
-    own: Reach,
+    /// The members that this shard does not reach.
+    own: Vec<MemberNumber>,
     /// The reports that name a problem, each with its end in monotonic milliseconds. Each answer to a ping renews a report.
-    reports: SmallMap<MemberNumber, (Reach, u64)>,
+    reports: SmallMap<MemberNumber, (Vec<MemberNumber>, u64)>,
     /// The broken links, and since when they are broken, in monotonic milliseconds.
     broken: BTreeMap<[MemberNumber; 2], u64>,
-    steps_aside_until_ms: u64,
 }
 
 impl Connectivity {
     /// A peer has sent its report.
-    pub(crate) fn reported(&mut self, from: MemberNumber, reach: &Reach, now_ms: u64) {
-        if reach.is_whole() {
+    pub(crate) fn reported(&mut self, from: MemberNumber, unreached: &[MemberNumber], now_ms: u64) {
+        if unreached.is_empty() {
             self.reports.remove(&from);
         } else {
-            self.reports.insert(from, (reach.clone(), now_ms + SILENT_MS));
+            self.reports.insert(from, (unreached.to_vec(), now_ms + SILENT_MS));
         }
-    }
-
-    /// This shard stops, or its log has stalled.
-    pub(crate) fn step_aside(&mut self, now_ms: u64) {
-        self.steps_aside_until_ms = now_ms + SLOW_MEMORY_MS;
     }
 
     /// Time passed. `reporters`: the peers that answer. Returns whether this shard's report has changed.
@@ -44,12 +38,11 @@ impl Connectivity {
         reporters: impl Iterator<Item = MemberNumber>,
         now_ms: u64,
     ) -> bool {
-        let own = Reach { unreached, steps_aside: now_ms < self.steps_aside_until_ms };
-        let has_changed = own != self.own;
-        self.own = own;
+        let has_changed = unreached != self.own;
+        self.own = unreached;
         self.reports.retain(|_, (_, until_ms)| now_ms < *until_ms);
         let earlier = core::mem::take(&mut self.broken);
-        if !(self.own.is_whole() && self.reports.is_empty()) {
+        if !(self.own.is_empty() && self.reports.is_empty()) {
             let links = self.find_broken(me, reporters).into_iter();
             self.broken = links.map(|link| (link, earlier.get(&link).copied().unwrap_or(now_ms))).collect();
         }
@@ -61,13 +54,13 @@ impl Connectivity {
         me: MemberNumber,
         peers: impl Iterator<Item = MemberNumber>,
     ) -> Vec<[MemberNumber; 2]> {
-        let report_of = |peer| self.reports.get(&peer).map_or(&[][..], |(reach, _)| &reach.unreached);
-        let peers = peers.filter(|peer| !self.own.unreached.contains(peer));
+        let report_of = |peer| self.reports.get(&peer).map_or(&[][..], |(unreached, _)| unreached);
+        let peers = peers.filter(|peer| !self.own.contains(peer));
         let mut views: BTreeMap<_, _> = peers.map(|peer| (peer, report_of(peer))).collect();
-        if views.values().all(|view| *view == self.own.unreached) {
+        if views.values().all(|view| *view == self.own) {
             return Vec::new();
         }
-        views.insert(me, &self.own.unreached);
+        views.insert(me, &self.own);
         let mut missed_by = SmallMap::<MemberNumber, Vec<MemberNumber>>::new();
         for (reporter, view) in &views {
             view.iter().for_each(|member| missed_by.entry(*member).or_default().push(*reporter));
@@ -81,7 +74,7 @@ impl Connectivity {
     }
 
     /// What this shard tells its peers.
-    pub(crate) fn own(&self) -> &Reach {
+    pub(crate) fn own(&self) -> &[MemberNumber] {
         &self.own
     }
 
@@ -98,15 +91,7 @@ impl Connectivity {
 
     /// Whether some peer does not reach a member.
     pub(crate) fn is_missed(&self, member: MemberNumber) -> bool {
-        self.reports.values().any(|(reach, _)| reach.unreached.contains(&member))
-    }
-
-    /// Whether a member leaves the proposals of namespaces to others. The member may be this server.
-    pub(crate) fn steps_aside(&self, member: MemberNumber, me: MemberNumber) -> bool {
-        if member == me {
-            return self.own.steps_aside;
-        }
-        self.reports.get(&member).is_some_and(|(reach, _)| reach.steps_aside)
+        self.reports.values().any(|(unreached, _)| unreached.contains(&member))
     }
 }
 
@@ -116,11 +101,11 @@ mod tests {
 
     /// The ends that a server finds. `missed` has the report of each server.
     fn ends(me: u32, missed: &[&[u32]]) -> Vec<u32> {
-        let of = |server: u32| missed[server as usize].iter().copied().map(MemberNumber).collect();
+        let of = |server: u32| missed[server as usize].iter().copied().map(MemberNumber).collect::<Vec<_>>();
         let (mut connectivity, peers) =
             (Connectivity::default(), (0..missed.len() as u32).filter(|it| *it != me));
         for peer in peers.clone() {
-            connectivity.reported(MemberNumber(peer), &Reach { unreached: of(peer), steps_aside: false }, 0);
+            connectivity.reported(MemberNumber(peer), &of(peer), 0);
         }
         connectivity.tick(MemberNumber(me), of(me), peers.map(MemberNumber), 1);
         connectivity.broken_link_ends(1).map(|end| end.0).collect()

@@ -13,11 +13,11 @@
 //! | *unresponsive* | a ping is unanswered for [`UNRESPONSIVE_MS`], which adapts to the peer's load | with the answer | it loses the requests of namespaces (rule R70) |
 //! | *stalled* | a ping is unanswered for [`STALLED_MS`], so the peer probably makes no progress | with the answer | it loses the deletes of the sharded keyspace, which a slow peer keeps |
 //! | *deaf* | a ping is unanswered for [`SILENT_MS`]. If the peer is live, the link works in one direction only | with the answer | no quorum is expected to include it |
-//! | *straggler* | it has announced that [its own waits are long](crate::membership::straggler) | at the announced time | others are preferred, by all servers at once |
-//! | *unfit* | it has announced a [bad verdict](crate::membership::fitness) on itself | with its next verdict | the same, and it loses its background duties |
 //!
 //! If all peers are late, none is slow, because this server is more likely the cause. During a large change, a peer is unresponsive or
 //! deaf only after [`LONG_STEP_MS`].
+//!
+//! These states are what this shard sees. What a peer says of itself is its [verdict](crate::membership::fitness).
 
 use crate::{
     base::{ids::MemberNumber, small_map::SmallMap},
@@ -26,8 +26,8 @@ use crate::{
         ORDERED_BROKEN_LINK_MS, PING_MS, SILENT_MS, SLOW_MEMORY_MS, SLOW_MS, STALLED_MS, UNRESPONSIVE_MS,
     },
     membership::fitness::{FitnessTable, LossWatch},
-    membership::{connectivity::Connectivity, gossip::Verdict, straggler::Stragglers},
-    protocol::message::{Body, StragglerMessage},
+    membership::{connectivity::Connectivity, gossip::Verdict},
+    protocol::message::{Body, SelfReport},
     protocol::outbox::Event,
     time::hlc::{Hlc, Now},
 };
@@ -141,7 +141,6 @@ pub(crate) struct Liveness {
     ticked_ms: u64,
     /// This server had an earlier process, so even the first link to a peer may follow a restart of that peer.
     has_restarted: bool,
-    pub(crate) stragglers: Stragglers,
     pub(crate) connectivity: Connectivity,
     pub(crate) fitness: FitnessTable,
     pub(crate) loss: LossWatch,
@@ -297,11 +296,12 @@ impl Liveness {
         self.peers.get(&peer).is_some_and(|peer| peer.stopping)
     }
 
-    /// A peer's disk is full. The peer repeats that with each answer to a ping.
-    fn note_disk_full(&mut self, number: MemberNumber, exhausted: bool, now: Now) {
-        if let Some(peer) = self.peers.get_mut(&number) {
+    /// A peer has reported on itself. A full one repeats that with each answer to a ping.
+    fn note_report(&mut self, number: MemberNumber, report: &SelfReport, now: Now) {
+        self.fitness.reported(number, report.verdict);
+        if let Some(peer) = self.peers.get_mut(&number).filter(|_| report.is_full) {
             self.full_until_ms = now.mono_ms + 2 * PING_MS;
-            (peer.full_until_ms, peer.exhausted) = (self.full_until_ms, exhausted);
+            (peer.full_until_ms, peer.exhausted) = (self.full_until_ms, report.is_exhausted);
         }
     }
 
@@ -370,9 +370,8 @@ impl Liveness {
         let peer = self.peers.entry(number).or_default();
         peer.up = up;
         if up {
-            // The peer may be a new process. If it is still a straggler, it says so at the first ping.
-            self.stragglers.forget(number);
-            self.connectivity.reported(number, &Default::default(), now.mono_ms);
+            // The peer may be a new process.
+            self.connectivity.reported(number, &[], now.mono_ms);
             let Peer { live, late_until_ms, was_lost, .. } = *peer;
             *peer = Peer {
                 up,
@@ -402,31 +401,24 @@ impl Liveness {
     pub(crate) fn received(&mut self, from: MemberNumber, body: &Body, now: Now, events: &mut Vec<Event>) {
         self.heard(from, now, events);
         match *body {
-            Body::Pong { sent_ms, wall_ms } => self.answered(from, sent_ms, wall_ms, now),
-            Body::DiskFull => self.note_disk_full(from, false, now),
-            Body::DiskExhausted => self.note_disk_full(from, true, now),
+            Body::Pong { sent_ms, wall_ms, ref report } => {
+                self.note_report(from, report, now);
+                self.answered(from, sent_ms, wall_ms, report.is_delayed, now);
+            }
+            Body::Report(ref report) => self.note_report(from, report, now),
+            Body::Unreached(ref members) => self.connectivity.reported(from, members, now.mono_ms),
             Body::Stopping => self.note_stopping(from, now, events),
-            Body::Straggler(StragglerMessage::Avoid { for_ms }) => {
-                self.stragglers.avoid(from, for_ms, now.mono_ms)
-            }
-            Body::Straggler(StragglerMessage::Reach(ref reach)) => {
-                self.connectivity.reported(from, reach, now.mono_ms)
-            }
-            Body::Straggler(StragglerMessage::Verdict { report, is_delayed }) => {
-                self.fitness.reported(from, report);
-                self.loss.excuse(from, is_delayed);
-            }
             _ => {}
         }
     }
 
     /// A peer has answered the ping that was sent at this time, when its clock showed `wall_ms`.
-    fn answered(&mut self, number: MemberNumber, sent_ms: u64, wall_ms: u64, now: Now) {
+    fn answered(&mut self, number: MemberNumber, sent_ms: u64, wall_ms: u64, is_delayed: bool, now: Now) {
         let Some(peer) = self.peers.get_mut(&number) else { return };
         let Some(trip_ms) = now.mono_ms.checked_sub(sent_ms) else { return };
         peer.note_round_trip(trip_ms, now);
-        self.fitness.answered(number);
-        self.loss.answered(number, trip_ms.saturating_sub(peer.fastest_ms.unwrap_or(trip_ms)), now.mono_ms);
+        let delay_ms = trip_ms.saturating_sub(peer.fastest_ms.unwrap_or(trip_ms));
+        self.loss.answered(number, delay_ms, is_delayed, now.mono_ms);
         if let Some(due_ms) = peer.answer_due_ms() {
             peer.lateness.note(now.mono_ms.saturating_sub(due_ms), now.mono_ms);
         }
@@ -445,7 +437,6 @@ impl Liveness {
 
     /// Time passed. Returns the peers to ping.
     pub(crate) fn tick(&mut self, now: Now, events: &mut Vec<Event>) -> Vec<MemberNumber> {
-        self.stragglers.expire(now.mono_ms);
         let mut pings = Vec::new();
         // What has arrived since the last tick may be unread, if this shard has stalled itself.
         let read_ms = core::mem::replace(&mut self.ticked_ms, now.mono_ms);
@@ -536,7 +527,7 @@ mod tests {
         liveness.link(reporter, true, at(0), &mut Vec::new());
         for now_ms in (10..SILENT_MS).step_by(10) {
             counts(&mut liveness, now_ms);
-            liveness.answered(reporter, now_ms, 0, at(now_ms));
+            liveness.answered(reporter, now_ms, 0, false, at(now_ms));
             liveness.compare_reach(me, [A, me, reporter].into_iter(), at(now_ms));
             if now_ms > SILENT_MS - 100 {
                 liveness.expect_long_steps(A, at(now_ms));
@@ -583,7 +574,7 @@ mod tests {
                 now_ms += 10;
                 for (_, peer, sent_ms) in under_way.extract_if(.., |(at_ms, ..)| *at_ms <= now_ms) {
                     liveness.heard(peer, at(now_ms), &mut Vec::new());
-                    liveness.answered(peer, sent_ms, 0, at(now_ms));
+                    liveness.answered(peer, sent_ms, 0, false, at(now_ms));
                 }
                 let pings = liveness.tick(at(now_ms), &mut Vec::new());
                 let trip = |peer| if peer == A { a_ms } else { b_ms };

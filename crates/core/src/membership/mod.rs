@@ -6,9 +6,7 @@
 //! | [`gossip`] | heartbeats, and the verdict which members are down |
 //! | `liveness` | which peers answer pings |
 //! | `connectivity` | which links between running servers are broken |
-//! | `straggler` | whether work waits much longer here than at the peers |
-//! | `fitness` | the verdict on each server: fit, behind, packet loss or a hung disk |
-//! | `hold` | how long a bad verdict lasts |
+//! | `fitness` | the verdict on each server, from fit to a hung disk |
 //! | [`identity`] | what must be on disk before a server creates writes |
 //! | `incarnations` | the incarnations of all servers |
 //! | [`witness`] | detects data folders that are copies or outdated |
@@ -16,10 +14,8 @@
 pub(crate) mod connectivity;
 pub(crate) mod fitness;
 pub mod gossip;
-mod hold;
 pub mod identity;
 pub(crate) mod incarnations;
 pub mod layout_log;
 pub(crate) mod liveness;
-pub(crate) mod straggler;
 pub mod witness;

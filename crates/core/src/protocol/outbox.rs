@@ -112,7 +112,7 @@ pub enum Event {
         /// The other end.
         peer: MemberNumber,
     },
-    /// This shard has become a straggler, so other servers are preferred to it.
+    /// This shard has become slow, so other servers are preferred to this one.
     Straggling {
         /// What its work waits for.
         resource: Resource,

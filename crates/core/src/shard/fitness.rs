@@ -5,53 +5,51 @@ use crate::{
     base::ids::MemberNumber,
     limits::CELLS,
     local::replica::{Context, ShardEnv},
-    membership::fitness::{Askers, BacklogWatch, DiskWaits, DiskWatch, RebuildProgress},
-    protocol::message::{Body, Fitness, FitnessReport, Message, StragglerMessage},
+    membership::fitness::{Askers, BacklogWatch, DiskWaits, DiskWatch, Holds, RebuildProgress, WaitWatch},
+    protocol::message::{Body, Fitness, FitnessReport, SelfReport},
     protocol::outbox::Outbox,
     records::slot::Slot,
-    records::storage::{Refusal, Storage},
+    records::storage::{Refusal, SpaceUse, Storage},
     repair::rebuild::Rebuilds,
     time::hlc::Now,
 };
+use alloc::{boxed::Box, vec::Vec};
 
 /// A shard's part in the verdict on its server.
 #[derive(Debug, Default)]
-pub(super) struct OwnFitness {
+pub(super) struct Judge {
+    pub(super) waits: WaitWatch,
     backlog: BacklogWatch,
     disk: DiskWatch,
-    askers: Askers,
+    pub(super) holds: Holds,
+    pub(super) askers: Askers,
     /// Since when writes or promises wait for a new incarnation or for a reservation of the clock, in monotonic milliseconds.
-    pub(super) identity_since_ms: Option<u64>,
+    identity_since_ms: Option<u64>,
     of_shard: FitnessReport,
     of_other_shards: FitnessReport,
-    /// Both together, at the last tick.
-    of_server: FitnessReport,
 }
 
-impl OwnFitness {
-    /// Sends the verdict ahead of the answer to a ping, unless there is nothing to tell.
-    pub(super) fn pinged(&mut self, from: MemberNumber, ping: &Message, cx: &mut Context<'_>) {
-        self.askers.note(from, ping.slot, cx.now.mono_ms);
-        if self.report(cx) != FitnessReport::default() || cx.liveness.loss.is_delayed(cx.now.mono_ms) {
-            self.tell(from, ping.slot, cx);
-        }
-    }
-
-    /// Time passed. Call this before anything in the tick reads [`OwnFitness::identity_since_ms`]: the last tick may be long ago.
+impl Judge {
+    /// A tick begins.
     pub(super) fn watch_identity(&mut self, env: &ShardEnv, now: Now) {
         let waits = env.incarnations.is_changing() || env.clock.awaits_reservation(now);
         self.identity_since_ms = waits.then(|| self.identity_since_ms.unwrap_or(now.mono_ms));
     }
 
-    /// A ping may come before the first tick.
-    fn report(&self, cx: &Context<'_>) -> FitnessReport {
-        let fitness = if cx.backlog().is_known() { Fitness::Fit } else { Fitness::Behind };
-        self.of_server.combine(FitnessReport { fitness, backlog_slots: 0 })
-    }
-
-    fn tell(&self, to: MemberNumber, slot: Option<Slot>, cx: &mut Context<'_>) {
-        let (report, is_delayed) = (self.report(cx), cx.liveness.loss.is_delayed(cx.now.mono_ms));
-        cx.send(to, slot, 0, Body::Straggler(StragglerMessage::Verdict { report, is_delayed }));
+    /// What the peers are told.
+    pub(super) fn report(&self, cx: &mut Context<'_>) -> Box<SelfReport> {
+        let mut verdict = cx.liveness.fitness.report(cx.config.me);
+        // A ping may come before the first tick.
+        if !cx.backlog().is_known() {
+            verdict.fitness = verdict.fitness.max(Fitness::Behind);
+        }
+        Box::new(SelfReport {
+            verdict,
+            waits: self.waits.recent_waits(),
+            is_delayed: cx.liveness.loss.is_delayed(cx.now.mono_ms),
+            is_full: cx.reports_full(),
+            is_exhausted: cx.admits_for(SpaceUse::Delete) == Err(Refusal::DiskFull),
+        })
     }
 
     fn count_rebuilds(&mut self, rebuilds: &Rebuilds, env: &ShardEnv, now_ms: u64) {
@@ -77,27 +75,26 @@ impl Shard {
     /// Says whether storage holds writes back because its flushes or merges are behind. If so, `progress` is any number that changes
     /// when they advance. To be called before each tick.
     pub fn note_write_stall(&mut self, progress: Option<u64>) {
-        self.machines.fitness.disk.write_stall = progress;
+        self.machines.judge.disk.write_stall = progress;
     }
 
     /// The report on this shard alone, at its last tick.
     pub fn shard_fitness(&self) -> FitnessReport {
-        self.machines.fitness.of_shard
+        self.machines.judge.of_shard
     }
 
     /// Sets the [combination](FitnessReport::combine) of the other shards' [`Shard::shard_fitness`]. To be called before each tick.
     pub fn set_fitness_of_other_shards(&mut self, report: FitnessReport) {
-        self.machines.fitness.of_other_shards = report;
+        self.machines.judge.of_other_shards = report;
     }
 
-    /// The report on a member, which may be this server. `None`: the peer does not answer, and has last reported no problem.
+    /// The report on a member [for clients](Fitness::for_clients). The member may be this server. `None`: the peer does not answer, and
+    /// has last reported no problem.
     pub fn fitness_of(&self, member: MemberNumber) -> Option<FitnessReport> {
-        if member == self.env.config.me {
-            return Some(self.machines.fitness.of_server);
-        }
         let liveness = &self.env.liveness;
+        let report = liveness.fitness.report(member).for_clients();
         let answers = liveness.is_live(member) && liveness.has_answered(member);
-        liveness.fitness.report(member).or(answers.then(FitnessReport::default))
+        (member == self.env.config.me || answers || report != FitnessReport::default()).then_some(report)
     }
 
     /// A link is about to come up or go down.
@@ -110,46 +107,84 @@ impl Shard {
 
     /// Time passed.
     pub(super) fn tick_fitness(&mut self, now: Now, store: &mut dyn Storage, out: &mut Outbox) {
-        let of_shard = self.judge_fitness(now, store);
-        let own = &mut self.machines.fitness;
-        let (before, report) = (own.of_server, of_shard.combine(own.of_other_shards));
-        (own.of_shard, own.of_server) = (of_shard, report);
-        if report != before {
-            self.env.liveness.fitness.reported(self.env.config.me, report);
-        }
-        if report.fitness != before.fitness {
+        self.machines.judge.holds.tick(now.mono_ms);
+        self.judge_waits(now, out);
+        self.judge_disk(now.mono_ms, store);
+        self.judge_links(now);
+        let backlog_slots = self.judge_backlog(now);
+        let (env, judge) = (&mut self.env, &mut self.machines.judge);
+        let least = if env.replica.backlog.is_known() { Fitness::Fit } else { Fitness::Behind };
+        judge.of_shard = FitnessReport { fitness: judge.holds.worst().max(least), backlog_slots };
+        let before = env.liveness.fitness.report(env.config.me);
+        let verdict = judge.of_shard.combine(judge.of_other_shards);
+        env.liveness.fitness.reported(env.config.me, verdict);
+        if verdict.fitness != before.fitness {
             self.input(now, store, out, |machines, cx| {
-                let own = &machines.fitness;
-                own.askers.recent(now.mono_ms).for_each(|(peer, slot)| own.tell(peer, slot, cx));
+                let report = machines.judge.report(cx);
+                for (peer, slot) in machines.judge.askers.recent(now.mono_ms) {
+                    cx.send(peer, slot, 0, Body::Report(report.clone()));
+                }
             });
         }
     }
 
-    fn judge_fitness(&mut self, now: Now, store: &dyn Storage) -> FitnessReport {
-        let (now_ms, is_serving) = (now.mono_ms, self.is_serving(now));
-        let awaits_resync = self.awaits_resync();
-        let (env, own) = (&mut self.env, &mut self.machines.fitness);
-        let layout_since_ms = self.machines.layouts.waits_since_ms(env.layout_record.epoch(), now_ms);
+    fn judge_waits(&mut self, now: Now, out: &mut Outbox) {
+        let (env, now_ms, is_serving) = (&self.env, now.mono_ms, self.is_serving(now));
+        let Judge { waits, disk, holds, .. } = &mut self.machines.judge;
+        waits.note_run(self.machines.coordinator.batches().take_longest_run_ms());
+        waits.note_disk_wait(env.replica.awaits_log_since_ms(), now_ms);
+        waits.note_disk_wait(env.replica.awaits_record_since_ms(), now_ms);
+        waits.note_disk_wait(disk.stalled_since_ms(), now_ms);
+        // A slow shard may get no requests, but keeps its ticks.
+        let is_held = holds.has(Fitness::Slow);
+        if !waits.tick(is_serving || is_held, now_ms) {
+            return;
+        }
+        if let Some(evidence) = waits.judge(is_held) {
+            holds.renew(Fitness::Slow);
+            out.events.extend((!is_held).then_some(evidence));
+        }
+        let dc = |member| env.layout_record.member(member).map(|it| &it.dc);
+        let near = env.liveness.round_trips().filter(|(peer, _)| dc(*peer) == dc(env.config.me));
+        waits.close_window(&near.collect::<Vec<_>>(), now_ms);
+    }
+
+    fn judge_disk(&mut self, now_ms: u64, store: &dyn Storage) {
+        let (env, judge) = (&self.env, &mut self.machines.judge);
         let waits = DiskWaits {
             log_since_ms: env.replica.awaits_log_since_ms(),
             read_since_ms: env.replica.awaits_record_since_ms(),
-            metadata_since_ms: own.identity_since_ms.or(layout_since_ms),
-            peers_ms: self.machines.detector.peers_disk_ms(),
+            identity_since_ms: judge.identity_since_ms,
+            layout_since_ms: self.machines.layouts.waits_since_ms(env.layout_record.epoch(), now_ms),
+            peers_ms: judge.waits.peers_disk_ms,
             has_large_change: env.replica.acceptor.expects_delays(now_ms),
         };
-        let is_hung = own.disk.tick(waits, || store.admits() == Err(Refusal::DiskFull), now_ms);
-        self.machines.detector.note_disk_wait(own.disk.stalled_since_ms(), now_ms);
-        own.count_rebuilds(&self.machines.rebuilds, env, now_ms);
-        let resync_slots = env.replica.backlog.slot_count() + env.replica.backlog.stalled.len();
+        if waits.is_blocked(now_ms) || self.machines.drain.has_begun() {
+            judge.holds.renew(Fitness::Blocked);
+        }
+        // A full disk stands still too, but has rules of its own (rule R42).
+        let hangs = judge.disk.tick(waits, judge.holds.has(Fitness::HungDisk), now_ms);
+        if hangs && store.admits() != Err(Refusal::DiskFull) {
+            judge.holds.renew(Fitness::HungDisk);
+        }
+    }
+
+    fn judge_links(&mut self, now: Now) {
+        let (is_serving, holds) = (self.is_serving(now), &mut self.machines.judge.holds);
+        if self.env.liveness.loss.tick(is_serving, holds.has(Fitness::PacketLoss), now.mono_ms) {
+            holds.renew(Fitness::PacketLoss);
+        }
+    }
+
+    /// Returns the slots of the backlog.
+    fn judge_backlog(&mut self, now: Now) -> u32 {
+        let (awaits_resync, env, judge) = (self.awaits_resync(), &self.env, &mut self.machines.judge);
+        judge.count_rebuilds(&self.machines.rebuilds, env, now.mono_ms);
         let has_returned = |ms| env.liveness.has_new_peer(ms, now);
-        let is_behind =
-            own.backlog.tick(awaits_resync, has_returned, now_ms) || !env.replica.backlog.is_known();
-        let fitness = match (is_hung, env.liveness.loss.tick(is_serving, now_ms), is_behind) {
-            (true, ..) => Fitness::HungDisk,
-            (_, true, _) => Fitness::PacketLoss,
-            (.., true) => Fitness::Behind,
-            _ => Fitness::Fit,
-        };
-        FitnessReport { fitness, backlog_slots: (resync_slots + own.backlog.rebuilding_slots()) as u32 }
+        if judge.backlog.tick(awaits_resync, judge.holds.has(Fitness::Behind), has_returned, now.mono_ms) {
+            judge.holds.renew(Fitness::Behind);
+        }
+        let resync_slots = env.replica.backlog.slot_count() + env.replica.backlog.stalled.len();
+        (resync_slots + judge.backlog.rebuilding_slots()) as u32
     }
 }

@@ -3,7 +3,6 @@
 use super::{
     Machines, Shard, layouts,
     message_kinds::{EpochBoundRequest, epoch_bound_request, is_epoch_bound_answer, is_for_client},
-    stragglers,
 };
 use crate::{
     base::ids::{Actor, Dot, MemberNumber},
@@ -16,7 +15,7 @@ use crate::{
     protocol::outbox::{Action, Outbox},
     protocol::request::{Outcome, Rejected, Request},
     protocol::task::{Attached, HintTask, KeyListRequest, Proposal, Requester, Task},
-    records::storage::{LoadError, Refusal, SpaceUse, Storage},
+    records::storage::{LoadError, Storage},
     records::version::{Record, Write},
     records::{point::Point, slot::Slot},
     requests::coordinator::{Again, Origin, OwnerAnswer, ShortAnswer, count_live},
@@ -434,21 +433,26 @@ impl Machines {
         }
     }
 
-    /// Handles pings and the search for stragglers, and passes on any other message.
+    /// Handles pings, and passes on any other message.
     fn health_message(&mut self, from: MemberNumber, message: Message, cx: &mut Context<'_>) {
         match message.body {
             Body::Snapshot { .. } => {
                 self.with_snapshots(cx, |snapshots, cx| snapshots.receive(from, message, cx))
             }
-            Body::Straggler(body) => stragglers::receive(&mut self.detector, (from, message.slot), body, cx),
             Body::Ping { sent_ms } => {
-                stragglers::announce(&self.detector, from, message.slot, cx);
                 self.layouts.pinged(from, message.epoch, cx);
-                self.fitness.pinged(from, &message, cx);
-                answer_ping(from, message.slot, sent_ms, cx);
+                if let unreached @ [_, ..] = cx.liveness.connectivity.own() {
+                    cx.send(from, message.slot, 0, Body::Unreached(unreached.to_vec()));
+                }
+                self.judge.askers.note(from, message.slot, cx.now.mono_ms);
+                let (wall_ms, report) = (cx.now.machine_ms, self.judge.report(cx));
+                cx.send(from, message.slot, 0, Body::Pong { sent_ms, wall_ms, report });
             }
-            Body::Pong { sent_ms, wall_ms } if cx.config.shard == 0 => {
-                cx.out.pongs.push(Pong { from, sent_ms, heard_ms: cx.now.mono_ms, wall_ms });
+            Body::Pong { sent_ms, wall_ms, report } => {
+                self.judge.waits.reported(from, report.waits);
+                if cx.config.shard == 0 {
+                    cx.out.pongs.push(Pong { from, sent_ms, heard_ms: cx.now.mono_ms, wall_ms });
+                }
             }
             _ => self.paxos_answer(from, message, cx),
         }
@@ -557,15 +561,4 @@ fn pass_to_server(from: MemberNumber, slot: Option<Slot>, body: Body, cx: &mut C
         Body::PubSub(bytes) => cx.out.actions.extend(slot.map(|slot| Action::PubSub(from, slot, bytes))),
         _ => {}
     }
-}
-
-/// Answers a ping, after a notice if the disk is full.
-fn answer_ping(from: MemberNumber, slot: Option<Slot>, sent_ms: u64, cx: &mut Context<'_>) {
-    if cx.reports_full() {
-        let is_exhausted = cx.admits_for(SpaceUse::Delete) == Err(Refusal::DiskFull);
-        let body = if is_exhausted { Body::DiskExhausted } else { Body::DiskFull };
-        cx.send(from, slot, 0, body);
-    }
-    let wall_ms = cx.now.machine_ms;
-    cx.send(from, slot, 0, Body::Pong { sent_ms, wall_ms });
 }

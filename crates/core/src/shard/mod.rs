@@ -12,7 +12,7 @@
 //! | `route` | routes steps between state machines, what storage has read, and answers that waited for the log |
 //! | `layouts` | refuses messages under another layout, and exchanges layouts with other servers |
 //! | `snapshots` | routes questions about snapshots |
-//! | `stragglers` | compares the waits of this shard with those of its peers |
+//! | `reach` | tells the peers whom this shard does not reach |
 //! | `transfers` | limits of background transfers, and the latency that steers them |
 //! | `fitness` | the verdict on this server, and those on its peers |
 //! | `invariants` | what holds between any two inputs |
@@ -26,11 +26,11 @@ mod message_kinds;
 mod messages;
 
 mod pubsub;
+mod reach;
 mod requests;
 mod route;
 mod snapshots;
 mod stats;
-mod stragglers;
 mod transfers;
 
 pub use crate::local::config::{Capacity, Durability, ShardConfig};
@@ -46,9 +46,9 @@ use crate::{
     local::hints::Hints,
     local::replica::{Context, Load, ShardEnv},
     membership::gossip::{Gossip, GossipOut, Verdict},
-    membership::{layout_log::LayoutRecord, straggler::StragglerDetector},
+    membership::layout_log::LayoutRecord,
     placement::layout::{Layout, RoutingMap},
-    protocol::message::{Body, LayoutMessage, Message},
+    protocol::message::{Body, Fitness, LayoutMessage, Message},
     protocol::outbox::{Action, Event, Outbox},
     records::slot::Slot,
     records::storage::{Loaded, Storage},
@@ -98,8 +98,7 @@ struct Machines {
     layouts: Layouts,
     catch_up: CatchUp,
     drain: Drain,
-    detector: StragglerDetector,
-    fitness: fitness::OwnFitness,
+    judge: fitness::Judge,
     received: duplicates::ReceivedProposals,
     /// The epoch for which this shard has reported that it is ready; 0 before the first report.
     ready: Epoch,
@@ -127,8 +126,7 @@ impl Shard {
             layouts: Layouts::default(),
             catch_up: CatchUp::default(),
             drain: Drain::default(),
-            detector: StragglerDetector::default(),
-            fitness: Default::default(),
+            judge: Default::default(),
             ready: Epoch(0),
         };
         Shard { env: ShardEnv::new(config, record), machines, asked_ms: None }
@@ -173,7 +171,7 @@ impl Shard {
 
     /// The disk has returned the result of a lookup or a scan.
     pub fn on_loaded(&mut self, loaded: Loaded, now: Now, store: &mut dyn Storage, out: &mut Outbox) {
-        self.machines.detector.note_disk_wait(self.env.replica.awaits_record_since_ms(), now.mono_ms);
+        self.machines.judge.waits.note_disk_wait(self.env.replica.awaits_record_since_ms(), now.mono_ms);
         self.input(now, store, out, |machines, cx| match loaded {
             Loaded::Record(loaded) => {
                 // All tasks that wait for the key run, in order.
@@ -189,7 +187,7 @@ impl Shard {
 
     /// `store.durable()` or `store.written()` advanced.
     pub fn on_durable(&mut self, now: Now, store: &mut dyn Storage, out: &mut Outbox) {
-        self.machines.detector.note_disk_wait(self.env.replica.awaits_log_since_ms(), now.mono_ms);
+        self.machines.judge.waits.note_disk_wait(self.env.replica.awaits_log_since_ms(), now.mono_ms);
         self.input(now, store, out, Machines::release);
     }
 
@@ -204,9 +202,8 @@ impl Shard {
             .find(|cell| cell % self.env.config.shards == self.env.config.shard)
             .and_then(Slot::new);
         self.env.replica.audits.tick(now.mono_ms);
-        self.machines.fitness.watch_identity(&self.env, now);
+        self.machines.judge.watch_identity(&self.env, now);
         self.report_reach(own, now, store, out);
-        self.tick_detector(own, now, store, out);
         self.input(now, store, out, |machines, cx| {
             for peer in pings {
                 cx.send(peer, own, 0, Body::Ping { sent_ms: now.mono_ms });
@@ -555,11 +552,11 @@ impl Shard {
             || self.machines.snapshots.has_work()
             || hints.is_delivering(&self.env.liveness);
         let is_starting = self.env.incarnations.is_changing() || self.env.clocks.standing != Standing::Right;
-        let is_straggler = self.machines.detector.left_ms(now.mono_ms).is_some();
+        let is_slow = self.machines.judge.holds.has(Fitness::Slow);
         !(has_requests
             || has_background_work
             || is_starting
-            || is_straggler
+            || is_slow
             || gc.has_work()
             || self.machines.sweep.has_work())
     }

@@ -5,6 +5,7 @@ use crate::{
     base::{ids::MemberNumber, small_map::SmallMap},
     local::hints::{HintStats, HintsFor},
     local::replica::SlowPathStats,
+    protocol::message::Fitness,
     records::slot::Slot,
     repair::{anti_entropy::AntiEntropyStats, gc::GcStats, rebuild::RebuildStats},
     requests::coordinator::{AttachedStats, SlotCheckStats},
@@ -21,7 +22,7 @@ pub struct ShardStats {
     pub shared_reads: u64,
     /// Hedged requests: sent or moved to another server because the first server was slow.
     pub hedged: u64,
-    /// Whether this shard has asked the other servers to avoid it.
+    /// Whether this shard finds itself slow, so that its server is avoided.
     pub is_straggler: bool,
     /// Reads from other servers that were not answered because the disk took longer than their deadline.
     pub late_reads: u64,
@@ -67,7 +68,7 @@ impl Shard {
             loading: self.env.replica.parked(),
             shared_reads,
             hedged,
-            is_straggler: self.env.liveness.stragglers.contains(self.env.config.me),
+            is_straggler: self.machines.judge.holds.has(Fitness::Slow),
             slow_path: SlowPathStats {
                 coordinator: coordinator.slow_path,
                 replica: self.env.replica.slow_path,

@@ -4,7 +4,7 @@ use super::cluster::{Cluster, level, plain};
 use clockwise_core::{
     bug::Bug,
     limits::STARTING_PROPOSER_MS,
-    protocol::message::{Body, StragglerMessage},
+    protocol::message::Fitness,
     protocol::request::{Level, Op, Outcome, Rejected},
     shard::LinkState,
     time::hlc::Hlc,
@@ -136,7 +136,7 @@ fn a_new_process_proposes_when_it_has_met_all_owners_or_has_waited_for_them() {
 
 /// An idle shard ticks rarely, so its next tick may come long after the reservation is on disk.
 #[test]
-fn a_server_steps_aside_only_while_it_waits_for_its_clock_reservation() {
+fn a_server_is_blocked_only_while_it_waits_for_its_clock_reservation() {
     for is_disk_hanging in [false, true] {
         let mut cluster = Cluster::new(3, 3, Bug::None);
         cluster.reconfigure(|config| config.clock_reserved = Hlc::ZERO);
@@ -148,8 +148,6 @@ fn a_server_steps_aside_only_while_it_waits_for_its_clock_reservation() {
         cluster.settle();
         cluster.mono_ms += 290;
         cluster.with(1, |shard, now, store, out| shard.on_tick(now, store, out));
-        let reports =
-            cluster.hold(|it| matches!(it, Body::Straggler(StragglerMessage::Reach(it)) if it.steps_aside));
-        assert_eq!(!reports.is_empty(), is_disk_hanging);
+        assert_eq!(cluster.servers[0].shard.shard_fitness().fitness == Fitness::Blocked, is_disk_hanging);
     }
 }

@@ -18,6 +18,7 @@ mod far;
 mod fast_operations;
 mod fast_reads;
 mod fast_writes;
+mod fitness;
 mod full;
 mod gc;
 mod hints;

@@ -277,7 +277,8 @@ fn health(status: &StatusView, change: &ChangeView) -> Vec<Family> {
         gauge "missing_copies" health.missing_copies, "Copies that each key lacks because servers have left the cluster";
     });
     let is = |it: Fitness| sample([("state", it.name())], u64::from(health.fitness == it.name()));
-    families.push(Family::new("fitness", "1 for the verdict on this server", Fitness::ALL.map(is)));
+    let states = Fitness::ALL.into_iter().filter(|it| it.for_clients() == *it);
+    families.push(Family::new("fitness", "1 for the verdict on this server", states.map(is)));
     families.push(Family::new("shard_tick_age", "Time since a shard last ran", ages).in_unit("seconds"));
     families.extend(singles! {
         gauge "epoch" status.identity.epoch, "Epoch of this server's layout; 0 without one";

@@ -133,9 +133,10 @@ impl HealthBoard {
         others.map(|(report, _)| report.fitness()).fold(self.fitness_of_name(), FitnessReport::combine)
     }
 
-    /// The same for the whole server.
+    /// The same for the whole server, and [for clients](Fitness::for_clients).
     pub(crate) fn fitness(&self) -> FitnessReport {
-        self.shards.iter().map(ShardReport::fitness).fold(self.fitness_of_name(), FitnessReport::combine)
+        let shards = self.shards.iter().map(ShardReport::fitness);
+        shards.fold(self.fitness_of_name(), FitnessReport::combine).for_clients()
     }
 
     fn fitness_of_name(&self) -> FitnessReport {
@@ -246,6 +247,9 @@ mod tests {
             (HealthBoard::new(2), |fitness, backlog_slots| FitnessReport { fitness, backlog_slots });
         board.note_fitness(0, report(Fitness::Fit, 0), true);
         assert_eq!(board.fitness(), report(Fitness::Fit, 0), "the shard decides when a backlog counts");
+        board.note_fitness(0, report(Fitness::Blocked, 0), false);
+        assert_eq!(board.fitness_without(1), report(Fitness::Blocked, 0));
+        assert_eq!(board.fitness(), report(Fitness::Fit, 0), "it keeps its clients");
         board.note_fitness(0, report(Fitness::Behind, 7), true);
         board.note_fitness(1, report(Fitness::HungDisk, 2), false);
         assert_eq!(board.fitness(), report(Fitness::HungDisk, 9));

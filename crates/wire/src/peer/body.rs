@@ -17,8 +17,8 @@ use clockwise_core::{
     limits::{DELIVERED_WRITES, REPLICAS},
     protocol::message::{
         BatchAnswer, BatchRequest, Body, Delivered, Exchange, Fitness, FitnessReport, KeyList, LayoutMessage,
-        OpId, Reach, ReadVerdict, RepairVerdict, RoundStep, Stamp, StragglerMessage, Terms, Vote, Waits,
-        Watermarks, WriteVerdict,
+        OpId, ReadVerdict, RepairVerdict, RoundStep, SelfReport, Stamp, Terms, Vote, Waits, Watermarks,
+        WriteVerdict,
     },
     protocol::request::{Ack, ListScope, NameFilter, Outcome, Request},
     records::tree::{Fingerprint, ReadProof},
@@ -48,7 +48,7 @@ variants! {
         14 => Count { op: OpId, ranges: List<(Slot, Slot), COUNT_RANGES> where are_ascending(&ranges) },
         15 => CountAck { op: OpId, keys: DatabaseCounts },
         16 => Ping { sent_ms: u64 },
-        17 => Pong { sent_ms: u64, wall_ms: u64 },
+        17 => Pong { sent_ms: u64, wall_ms: u64, report: Boxed<SelfReport> },
         18 => Hint {
             op: Option<OpId>,
             targets: List<MemberNumber, REPLICAS, SmallVec<MemberNumber, 2>>,
@@ -78,17 +78,16 @@ variants! {
         30 => Prepare { op: OpId, number: u64, watermarks: Watermarks, key: Key },
         32 => Vote { op: OpId, number: u64, vote: Vote },
         34 => Overwrite { op: OpId, terms: Terms, change: u128, key: Key, over: EncodedRecord, record: LastRecord },
-        36 => DiskFull,
+        36 => Report(report: Boxed<SelfReport>),
         37 => Stopping,
         38 => Drained,
-        39 => DiskExhausted,
+        39 => Unreached(members: List<MemberNumber, { clockwise_core::limits::MEMBERS }>),
         40 => Policy(message: Rest<POLICY_MESSAGE_BYTES>),
         41 => Attached { op: OpId, watermarks: Watermarks, digest: u128, write: LastRecord },
         42 => AttachedAck { op: OpId, number: u64 },
         46 => Decided { number: u64, digest: u128, key: Key },
         47 => NotHeld { key: Key },
         48 => PubSub(message: Rest<PUBSUB_BATCH_BYTES>),
-        49 => Straggler(message: StragglerMessage),
         52 => Wake { key: Key },
         53 => Batch { round: u64, request: Boxed<BatchRequest> },
         54 => BatchAck { round: u64, answer: Boxed<BatchAnswer> },
@@ -127,17 +126,7 @@ fields! {
 }
 
 fields! {
-    Reach { steps_aside: bool, unreached: List<MemberNumber, { clockwise_core::limits::MEMBERS }> }
-}
-
-variants! {
-    StragglerMessage {
-        0 => Ask,
-        1 => Waits(waits: Waits),
-        2 => Avoid { for_ms: u64 },
-        3 => Reach(reach: Reach),
-        4 => Verdict { report: FitnessReport, is_delayed: bool },
-    }
+    SelfReport { verdict: FitnessReport, waits: Waits, is_delayed: bool, is_full: bool, is_exhausted: bool }
 }
 
 fields! {
@@ -147,9 +136,11 @@ fields! {
 variants! {
     Fitness {
         0 => Fit,
-        1 => Behind,
-        2 => PacketLoss,
-        3 => HungDisk,
+        1 => Slow,
+        2 => Blocked,
+        3 => Behind,
+        4 => PacketLoss,
+        5 => HungDisk,
     }
 }
 

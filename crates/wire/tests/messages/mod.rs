@@ -9,9 +9,9 @@ use clockwise_core::{
     membership::witness::Process,
     placement::layout::Addresses,
     protocol::message::{
-        AcceptedRecord, BallotMessage, BallotStep, Body, Delivered, KeyCursor, KeyList, LayoutMessage,
-        ListEnd, Listed, Message, OpId, ProposalNumber, ReadVerdict, RepairVerdict, Stamp, StampedRecord,
-        StragglerMessage, Terms, Vote, Waits, WriteVerdict,
+        AcceptedRecord, BallotMessage, BallotStep, Body, Delivered, Fitness, FitnessReport, KeyCursor,
+        KeyList, LayoutMessage, ListEnd, Listed, Message, OpId, ProposalNumber, ReadVerdict, RepairVerdict,
+        SelfReport, Stamp, StampedRecord, Terms, Vote, Waits, WriteVerdict,
     },
     protocol::request::{
         Ack, Basis, Explanation, Holding, Level, ListKind, ListScope, Need, Op, Outcome, ReadAnswer, Receipt,
@@ -121,7 +121,7 @@ fn body(rng: &mut Rng, kind: u8) -> Body {
         19 => Body::Exchange(exchange(rng)),
         20 => Body::Behind,
         22 => Body::Rounds(rounds::rounds(rng)),
-        21 => Body::Pong { sent_ms: number(rng), wall_ms: number(rng) },
+        21 => Body::Pong { sent_ms: number(rng), wall_ms: number(rng), report: self_report(rng) },
         24 => {
             let pass_to = (0..rng.usize(..4)).map(|_| member(rng)).collect();
             Body::SharedWrite { op, pass_to, write: write(rng).into() }
@@ -139,7 +139,7 @@ fn later_body(rng: &mut Rng, op: OpId, kind: u8) -> Body {
             let watermarks = Watermarks { fence: hlc(rng), watermark: hlc(rng) };
             Body::Attached { op, watermarks, digest: rng.u128(..), write: bytes(rng, 200) }
         }
-        43 => Body::Straggler(straggler(rng)),
+        43 => Body::Report(self_report(rng)),
         42 => Body::PubSub(bytes(rng, 200)),
         41 => Body::AttachedAck { op, number: number(rng) },
         38 => Body::CountAck { op, keys: DatabaseCounts::new(&[number(rng), 0, number(rng)]) },
@@ -163,7 +163,10 @@ fn later_body(rng: &mut Rng, op: OpId, kind: u8) -> Body {
             current: kind == 35,
             write: write(rng).into(),
         },
-        36 => [Body::DiskFull, Body::Stopping, Body::Drained, Body::DiskExhausted][rng.usize(..4)].clone(),
+        36 => {
+            let unreached = Body::Unreached((0..rng.u32(..4)).map(MemberNumber).collect());
+            [Body::Stopping, Body::Drained, unreached][rng.usize(..3)].clone()
+        }
         30 => Body::Vote { op, number: number(rng), vote: vote(rng) },
         31 => {
             let change = match rng.u8(..4) {
@@ -195,13 +198,16 @@ fn later_body(rng: &mut Rng, op: OpId, kind: u8) -> Body {
     }
 }
 
-fn straggler(rng: &mut Rng) -> StragglerMessage {
+fn self_report(rng: &mut Rng) -> Box<SelfReport> {
     let [cpu_ms, disk_ms, network_ms] = [(); 3].map(|()| rng.bool().then(|| number(rng)));
-    match rng.u8(..3) {
-        0 => StragglerMessage::Ask,
-        1 => StragglerMessage::Waits(Waits { cpu_ms, disk_ms, network_ms }),
-        _ => StragglerMessage::Avoid { for_ms: number(rng) },
-    }
+    let fitness = Fitness::ALL[rng.usize(..Fitness::ALL.len())];
+    Box::new(SelfReport {
+        verdict: FitnessReport { fitness, backlog_slots: number(rng) as u32 },
+        waits: Waits { cpu_ms, disk_ms, network_ms },
+        is_delayed: rng.bool(),
+        is_full: rng.bool(),
+        is_exhausted: rng.bool(),
+    })
 }
 
 fn vote(rng: &mut Rng) -> Vote {

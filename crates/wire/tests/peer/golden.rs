@@ -26,10 +26,10 @@ fn frames_of_every_kind_keep_their_bytes() {
     let expected: [u32; messages::KINDS as usize] = [
         0x3e732670, 0xf25834e4, 0x5b4098b4, 0x63029b95, 0x0be62fb6, 0x1d7ea5ef, 0x72d4d763, 0x1ee40d59,
         0x70e77914, 0x3fe68757, 0x5d0340d4, 0x6a8f8ebc, 0x6a003532, 0xdca5ae92, 0x5e3f8695, 0xf7746acd,
-        0xc913c46b, 0xa780796c, 0xf9f54a78, 0xfdfac9e7, 0xd7891e7c, 0xdf8681d9, 0x8bfda2ac, 0x4edae521,
+        0xc913c46b, 0xa780796c, 0xf9f54a78, 0xfdfac9e7, 0xd7891e7c, 0xa8428583, 0x8bfda2ac, 0x4edae521,
         0xe32be5af, 0x3bb2d9b6, 0x0089e72b, 0xc42c22e7, 0xd6dc669e, 0x9e8133d8, 0x29ce35c4, 0x1d2e9223,
-        0xe580c2d9, 0xce061a70, 0xd61a2b2b, 0xf883f0fe, 0x4ba3ed16, 0x8f593b77, 0x4f135223, 0x0089e72b,
-        0x0b814d10, 0x66802658, 0x8a551639, 0x359b58d6, 0x72eaf652, 0x800f8c91,
+        0xe580c2d9, 0xce061a70, 0xd61a2b2b, 0xf883f0fe, 0x6c926fc1, 0x8f593b77, 0x4f135223, 0x0089e72b,
+        0x0b814d10, 0x66802658, 0x8a551639, 0x3c563a52, 0x72eaf652, 0x800f8c91,
     ];
     let checksum = |kind| {
         let mut rng = Rng::with_seed(12);
@@ -279,23 +279,22 @@ fn golden_supplements() {
 }
 
 #[test]
-fn golden_stragglers() {
-    use clockwise_core::protocol::message::{Fitness, FitnessReport, Reach, StragglerMessage, Waits};
-    let body = |said| {
-        let bytes = frame(&Message { body: Body::Straggler(said), ..ping() });
-        assert_eq!(bytes[5], 49);
+fn golden_reports() {
+    use clockwise_core::protocol::message::{Fitness, FitnessReport, SelfReport, Waits};
+    let content = |kind, body| {
+        let bytes = frame(&Message { body, ..ping() });
+        assert_eq!(bytes[5], kind);
         bytes[27..bytes.len() - 4].to_vec()
     };
     let waits = Waits { cpu_ms: Some(300), disk_ms: None, network_ms: Some(7) };
-    assert_eq!(body(StragglerMessage::Ask), [0]);
-    assert_eq!(body(StragglerMessage::Waits(waits)), [1, 1, 0xac, 2, 0, 1, 7]);
-    assert_eq!(body(StragglerMessage::Avoid { for_ms: 300 }), [2, 0xac, 2]);
-    let reach = Reach { steps_aside: true, unreached: vec![clockwise_core::base::ids::MemberNumber(7)] };
-    assert_eq!(body(StragglerMessage::Reach(reach)), [3, 1, 1, 7]);
     for (code, fitness) in (0..).zip(Fitness::ALL) {
-        let report = FitnessReport { fitness, backlog_slots: 300 };
-        assert_eq!(body(StragglerMessage::Verdict { report, is_delayed: true }), [4, code, 0xac, 2, 1]);
+        let verdict = FitnessReport { fitness, backlog_slots: 300 };
+        let report = SelfReport { verdict, waits, is_delayed: false, is_full: true, is_exhausted: false };
+        assert_eq!(content(36, Body::Report(report.into())), [code, 0xac, 2, 1, 0xac, 2, 0, 1, 7, 0, 1, 0]);
     }
+    let report = SelfReport { is_delayed: true, ..SelfReport::default() }.into();
+    assert_eq!(content(17, Body::Pong { sent_ms: 5, wall_ms: 6, report }), [5, 6, 0, 0, 0, 0, 0, 1, 0, 0]);
+    assert_eq!(content(39, Body::Unreached(vec![clockwise_core::base::ids::MemberNumber(7)])), [1, 7]);
 }
 
 #[test]

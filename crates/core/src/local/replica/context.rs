@@ -206,10 +206,10 @@ impl Context<'_> {
         self.liveness.is_slow(member, self.now)
     }
 
-    /// Whether a member has asked to be avoided, because it is slow or unfit. It may be this server.
+    /// Whether a member is to be avoided because of its verdict. It may be this server.
     #[inline]
     pub(crate) fn is_straggler(&self, member: MemberNumber) -> bool {
-        self.liveness.stragglers.contains(member) || self.fitness(member) != Fitness::Fit
+        self.fitness(member) != Fitness::Fit
     }
 
     /// The verdict by which a member is chosen or avoided (rule R107). The member may be this server.

@@ -4,8 +4,6 @@
 const BEGIN_MS: u64 = 300;
 /// ... and at once within this time after a start or a partition, when the other owners still have the work.
 const RETURN_MS: u64 = 5_000;
-/// The verdict outlasts the backlog by so long. The shards of a server find theirs at different moments.
-const HOLD_MS: u64 = 500;
 /// How often incomplete slots are counted.
 const COUNT_MS: u64 = 250;
 /// Rebuilds without progress for so long are stuck.
@@ -28,7 +26,6 @@ pub(crate) struct BacklogWatch {
     progressed_ms: u64,
     counts_from_ms: u64,
     backlog_since_ms: Option<u64>,
-    behind_until_ms: u64,
 }
 
 impl BacklogWatch {
@@ -57,6 +54,7 @@ impl BacklogWatch {
     pub(crate) fn tick(
         &mut self,
         awaits_resync: bool,
+        is_held: bool,
         has_returned: impl FnOnce(u64) -> bool,
         now_ms: u64,
     ) -> bool {
@@ -64,12 +62,7 @@ impl BacklogWatch {
         let is_stuck = self.progressed_ms + STUCK_MS <= now_ms && !self.rebuilds.are_most;
         let has_backlog = awaits_resync || self.rebuilds.slots > 0 && !is_stuck;
         self.backlog_since_ms = has_backlog.then(|| self.backlog_since_ms.unwrap_or(now_ms));
-        if let Some(since_ms) = self.backlog_since_ms
-            && (since_ms + BEGIN_MS <= now_ms || now_ms < self.behind_until_ms || has_returned(RETURN_MS))
-        {
-            self.behind_until_ms = now_ms + HOLD_MS;
-        }
-        now_ms < self.behind_until_ms
+        self.backlog_since_ms.is_some_and(|ms| ms + BEGIN_MS <= now_ms || is_held || has_returned(RETURN_MS))
     }
 }
 
@@ -80,8 +73,8 @@ mod tests {
     #[test]
     fn a_short_backlog_counts_only_after_a_return() {
         let mut watch = BacklogWatch::default();
-        let mut tick = |awaits_resync, now_ms| watch.tick(awaits_resync, |ms| now_ms < ms, now_ms);
-        assert!(tick(true, 0) && tick(false, HOLD_MS - 1) && !tick(false, HOLD_MS));
+        let mut tick = |awaits_resync, now_ms| watch.tick(awaits_resync, false, |ms| now_ms < ms, now_ms);
+        assert!(tick(true, 0) && !tick(false, 1));
         assert!(!tick(true, RETURN_MS) && tick(true, RETURN_MS + BEGIN_MS));
     }
 
@@ -90,9 +83,9 @@ mod tests {
         let is_behind = |are_most, records| {
             let mut watch = BacklogWatch::default();
             watch.counted(RebuildProgress { slots: 1, are_most, records: 0 }, 0);
-            assert!(watch.tick(false, |_| true, 0));
+            assert!(watch.tick(false, false, |_| true, 0));
             watch.counted(RebuildProgress { slots: 1, are_most, records }, STUCK_MS);
-            watch.tick(false, |_| true, STUCK_MS)
+            watch.tick(false, false, |_| true, STUCK_MS)
         };
         assert!(!is_behind(false, 0) && is_behind(false, 1) && is_behind(true, 0));
     }

@@ -4,10 +4,7 @@
 //! than the one before. A long queue delays all answers, and an outage makes only one spike. A busy thread does make spikes, but knows so.
 
 use super::IDLE_TICK_MS;
-use crate::{
-    base::{ids::MemberNumber, small_map::SmallMap},
-    membership::hold::VerdictHold,
-};
+use crate::base::{ids::MemberNumber, small_map::SmallMap};
 
 /// An answer is late from this delay beyond the fastest round trip on, ...
 const RETRANSMITTED_MS: u64 = 180;
@@ -27,8 +24,6 @@ const BUSY_MS: u64 = 1_000;
 #[derive(Debug, Default)]
 struct LinkDelays {
     last_delay_ms: u64,
-    /// The peer has said that its next answer may be late.
-    is_excused: bool,
     /// When the last spikes stop counting, the oldest first.
     spikes_until_ms: [u64; SPIKES],
     /// Until when the last late answer is recent, ...
@@ -45,25 +40,20 @@ pub(crate) struct LossWatch {
     busy_until_ms: u64,
     /// The latest [`LinkDelays::late_until_ms`].
     late_until_ms: u64,
-    hold: VerdictHold,
 }
 
 impl LossWatch {
-    /// Time passed. Returns whether the shard counts as losing packets.
-    pub(crate) fn tick(&mut self, is_serving: bool, now_ms: u64) -> bool {
+    /// Time passed. Returns whether the shard loses packets.
+    pub(crate) fn tick(&mut self, is_serving: bool, is_held: bool, now_ms: u64) -> bool {
         if self.is_tick_late(now_ms) {
             self.busy_until_ms = now_ms + BUSY_MS;
         }
         self.tick_late_ms = Some(now_ms + LATE_TICK_MS + if is_serving { 0 } else { IDLE_TICK_MS });
-        let holds = self.hold.holds(now_ms);
-        let until_ms = |link: &LinkDelays| match holds {
+        let until_ms = |link: &LinkDelays| match is_held {
             true => link.unexplained_until_ms,
             false => link.unexplained_until_ms.min(link.spikes_until_ms[0]),
         };
-        if self.most_links(until_ms, now_ms) {
-            self.hold.renew(now_ms);
-        }
-        self.hold.holds(now_ms)
+        self.most_links(until_ms, now_ms)
     }
 
     /// Whether this shard's answers may be late for a reason at its own end.
@@ -71,16 +61,10 @@ impl LossWatch {
         self.is_busy(now_ms) || self.most_links(|link| link.late_until_ms, now_ms)
     }
 
-    /// A peer has said whether it is delayed.
-    pub(crate) fn excuse(&mut self, peer: MemberNumber, is_delayed: bool) {
-        self.links.entry(peer).and_modify(|link| link.is_excused = is_delayed);
-    }
-
-    /// A peer has answered a ping so much later than its fastest answer.
-    pub(crate) fn answered(&mut self, peer: MemberNumber, delay_ms: u64, now_ms: u64) {
-        let is_busy = self.is_busy(now_ms);
+    /// A peer has answered a ping so much later than its fastest answer. `is_excused`: it says that it is delayed.
+    pub(crate) fn answered(&mut self, peer: MemberNumber, delay_ms: u64, is_excused: bool, now_ms: u64) {
+        let is_explained = is_excused || self.is_busy(now_ms);
         let link = self.links.entry(peer).or_default();
-        let is_explained = core::mem::take(&mut link.is_excused) || is_busy;
         let has_jumped = core::mem::replace(&mut link.last_delay_ms, delay_ms) + JUMP_MS <= delay_ms;
         if delay_ms < RETRANSMITTED_MS {
             return;
@@ -127,10 +111,9 @@ mod tests {
         (0..200).any(|ping| {
             let now_ms = ping as u64 * 250;
             for (peer, delays_ms) in (1..).map(MemberNumber).zip(delays_ms) {
-                watch.excuse(peer, is_excused);
-                watch.answered(peer, delays_ms[ping % delays_ms.len()], now_ms);
+                watch.answered(peer, delays_ms[ping % delays_ms.len()], is_excused, now_ms);
             }
-            watch.tick(is_serving, now_ms)
+            watch.tick(is_serving, false, now_ms)
         })
     }
 

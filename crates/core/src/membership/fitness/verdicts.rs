@@ -1,4 +1,4 @@
-//! The reports of all members, and the peers that have asked for this server's.
+//! The verdicts on all members, and the peers that have asked for this server's.
 
 use crate::{
     base::{ids::MemberNumber, small_map::SmallMap},
@@ -6,22 +6,13 @@ use crate::{
     protocol::message::{Fitness, FitnessReport},
     records::slot::Slot,
 };
-use alloc::{
-    collections::{BTreeMap, BTreeSet},
-    vec::Vec,
-};
+use alloc::{collections::BTreeMap, vec::Vec};
 
-/// A report comes before each answer to a ping, and ends with this many answers since. Time cannot end it: a lossy link is often silent.
-const ANSWERS_TO_END: u8 = 3;
-
-/// What a shard knows of the fitness of all members, this server included.
+/// What a shard knows of the fitness of all members, this server included. Only the next report ends a report: a lossy link is often silent.
 #[derive(Debug, Default)]
 pub(crate) struct FitnessTable {
-    /// The reports that name a problem, each with the number of answers to pings since.
-    reports: SmallMap<MemberNumber, (FitnessReport, u8)>,
-    /// The peers that have returned, and not answered a ping yet.
-    awaited: BTreeSet<MemberNumber>,
-    /// The bad verdicts that steer choices.
+    reports: SmallMap<MemberNumber, FitnessReport>,
+    /// The bad verdicts that steer choices. Each request searches it, and it is usually empty.
     followed: Vec<(MemberNumber, Fitness)>,
 }
 
@@ -32,49 +23,31 @@ impl FitnessTable {
         self.followed.iter().find(|(unfit, _)| *unfit == member).map_or(Fitness::Fit, |(_, fitness)| *fitness)
     }
 
-    /// The report of a member, if it names a problem.
-    pub(crate) fn report(&self, member: MemberNumber) -> Option<FitnessReport> {
-        self.reports.get(&member).map(|(report, _)| *report)
+    /// The last report of a member.
+    pub(crate) fn report(&self, member: MemberNumber) -> FitnessReport {
+        self.reports.get(&member).copied().unwrap_or_default()
     }
 
     pub(crate) fn reported(&mut self, member: MemberNumber, report: FitnessReport) {
-        if report == FitnessReport::default() {
-            self.reports.remove(&member);
-        } else {
-            self.reports.insert(member, (report, 0));
-        }
-        self.update_followed();
+        self.reports.insert(member, report);
+        self.follow(member, report.fitness);
     }
 
-    /// A peer returns. It is avoided until it answers a ping, or it would get its work back for just that round trip.
+    /// A peer returns. It is avoided until it reports, or it would get its work back for just that round trip.
     pub(crate) fn await_report(&mut self, peer: MemberNumber) {
-        self.awaited.insert(peer);
-        self.update_followed();
-    }
-
-    /// A peer has answered a ping.
-    pub(crate) fn answered(&mut self, peer: MemberNumber) {
-        if self.awaited.remove(&peer) {
-            self.update_followed();
-        }
-        if let Some((_, answers)) = self.reports.get_mut(&peer) {
-            *answers += 1;
-            if *answers == ANSWERS_TO_END {
-                self.reported(peer, FitnessReport::default());
-            }
-        }
+        self.follow(peer, self.followed(peer).max(Fitness::Behind));
     }
 
     pub(crate) fn retain(&mut self, is_member: impl Fn(MemberNumber) -> bool) {
         self.reports.retain(|member, _| is_member(*member));
-        self.awaited.retain(|member| is_member(*member));
-        self.update_followed();
+        self.followed.retain(|(member, _)| is_member(*member));
     }
 
-    fn update_followed(&mut self) {
-        let verdicts = self.reports.iter().map(|(member, (report, _))| (*member, report.fitness));
-        let verdicts = verdicts.chain(self.awaited.iter().map(|peer| (*peer, Fitness::Behind)));
-        self.followed = verdicts.filter(|(_, it)| *it != Fitness::Fit).collect();
+    fn follow(&mut self, member: MemberNumber, fitness: Fitness) {
+        self.followed.retain(|(other, _)| *other != member);
+        if fitness != Fitness::Fit {
+            self.followed.push((member, fitness));
+        }
     }
 }
 
@@ -99,16 +72,13 @@ mod tests {
     use super::*;
 
     const PEER: MemberNumber = MemberNumber(1);
-    const BEHIND: FitnessReport = FitnessReport { fitness: Fitness::Behind, backlog_slots: 3 };
 
     #[test]
-    fn a_report_ends_when_answers_come_without_it() {
+    fn a_peer_that_returns_is_avoided_until_it_reports() {
         let mut table = FitnessTable::default();
-        table.reported(PEER, BEHIND);
-        for _ in 0..ANSWERS_TO_END {
-            assert_eq!(table.followed(PEER), Fitness::Behind);
-            table.answered(PEER);
-        }
-        assert_eq!((table.followed(PEER), table.report(PEER)), (Fitness::Fit, None));
+        table.await_report(PEER);
+        assert_eq!((table.followed(PEER), table.report(PEER)), (Fitness::Behind, FitnessReport::default()));
+        table.reported(PEER, FitnessReport::default());
+        assert_eq!(table.followed(PEER), Fitness::Fit);
     }
 }

@@ -7,11 +7,11 @@
 mod anti_entropy;
 mod batch;
 mod borrowed;
+mod fitness;
 mod gossip;
 mod keys;
 mod layout_log;
 mod rounds;
-mod straggler;
 mod verdicts;
 mod vote;
 
@@ -22,12 +22,12 @@ pub use batch::{
     KeysReport, Purpose, SlotCheck, SlotVerdict,
 };
 pub use borrowed::{BodyRef, MessageRef, OpRef};
+pub use fitness::{Fitness, FitnessReport, SelfReport, Waits};
 pub use gossip::{Beat, GossipEntry, GossipMessage, GossipState, MemberLoad, MemberProgress, Suspicion};
 pub(crate) use gossip::{FRAME_BYTES, member_bytes};
 pub use keys::{KeyCursor, KeyList, Listed};
 pub use layout_log::{AcceptedRecord, BallotMessage, BallotStep, LayoutMessage, ProposalNumber};
 pub use rounds::RoundStep;
-pub use straggler::{Fitness, FitnessReport, Reach, StragglerMessage, Waits};
 pub use verdicts::{ReadVerdict, RepairVerdict, Stamp, StampedRecord, Terms, WriteVerdict};
 pub use vote::Vote;
 
@@ -133,8 +133,8 @@ impl Message {
                 | Body::Pong { .. }
                 | Body::Drained
                 | Body::Snapshot { is_answer: true, .. }
-                | Body::Straggler(StragglerMessage::Waits(_) | StragglerMessage::Avoid { .. })
-                | Body::Straggler(StragglerMessage::Reach(_) | StragglerMessage::Verdict { .. })
+                | Body::Report(_)
+                | Body::Unreached(_)
         ) || matches!(&self.body, Body::Exchange(exchange) if exchange.is_answer())
     }
 }
@@ -483,17 +483,17 @@ pub enum Body {
         sent_ms: u64,
         /// The wall clock of the machine that answers, in milliseconds.
         wall_ms: u64,
+        /// How the sender is.
+        report: Box<SelfReport>,
     },
-    /// Precedes the answer to a ping while the sender's disk is full. Valid under any layout.
-    DiskFull,
-    /// Like [`Body::DiskFull`], if the disk is too full even for deletes.
-    DiskExhausted,
+    /// The verdict on the sender has changed since its last [`Body::Pong`]. Valid under any layout.
+    Report(Box<SelfReport>),
+    /// The members that do not answer the sender (rule R71). Valid under any layout.
+    Unreached(Vec<MemberNumber>),
     /// The sender is shutting down, and takes no new work in the cell of the message's slot. Valid under any layout.
     Stopping,
     /// The answer to `Stopping`: no operation of that cell waits for the stopping server.
     Drained,
-    /// Finds and announces servers that are much slower than the others. Valid under any layout.
-    Straggler(StragglerMessage),
     /// Heartbeats and entries of members. Valid under any layout.
     Gossip(GossipMessage),
     /// Layout records, and the ballot for the next one. Valid under any layout.

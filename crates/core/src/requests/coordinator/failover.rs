@@ -15,7 +15,10 @@ use crate::{
     },
     local::replica::{Context, key_hash},
     protocol::request::{AttemptKind, Op, Outcome, Rejected, Request, RmwAnswer},
-    protocol::{message::OpId, task::Members},
+    protocol::{
+        message::{Fitness, OpId},
+        task::Members,
+    },
     records::slot::Slot,
 };
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -120,15 +123,15 @@ fn with_failed_proposer<'a>(
         return None;
     };
     let to = *forward.to.first()?;
-    let has_stepped_aside = operation.began_ms + LOG_STALL_MS <= cx.now.mono_ms
-        && cx.liveness.connectivity.steps_aside(to, cx.config.me);
+    let is_blocked =
+        operation.began_ms + LOG_STALL_MS <= cx.now.mono_ms && cx.fitness(to) >= Fitness::Blocked;
     // A read sends an empty change to have an expiry decided, and repeats it (rule R76).
     let is_empty = matches!(&forward.request.op, Op::Rmw { change } if change.is_empty());
     // Beside a large change, the first attempt may reach its deadline before the silence counts.
     let was_silent_before = ticket.attempt() == AttemptKind::Repeat
         && cx.liveness.is_unanswered(to, cx.now.mono_ms - operation.began_ms + SILENT_BEFORE_MS, cx.now);
     let has_failed = (is_empty || was_silent_before || ticket.attempt() == AttemptKind::First)
-        && (has_stepped_aside || cx.liveness.is_unresponsive(to))
+        && (is_blocked || cx.liveness.is_unresponsive(to))
         && responsive_proposer(&forward.request, operation.slot, cx).is_ok_and(|next| next != to)
         && !cx.config.bug.is(Bug::FailoverAtDeadline);
     has_failed.then_some((to, &forward.request))

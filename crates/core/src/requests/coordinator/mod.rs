@@ -10,7 +10,7 @@
 //! | file | owns |
 //! |---|---|
 //! | `operation`, `rmw` | the state of the operations in flight, and their table |
-//! | `roles`, `proposer_rank` | which server proposes, which ones vote, and which ones stand in |
+//! | `roles` | which server proposes, which ones vote, and which ones stand in |
 //! | `fast` | the fast path of `GET` and `SET` |
 //! | `read`, `read_repair` | quorum reads, and the repair of replicas that are behind |
 //! | `speculative_read`, `coalesce` | reads that ask fewer owners, and reads of hot keys that share one operation |
@@ -37,7 +37,6 @@ mod operation;
 mod order;
 mod paxos;
 mod pending_relays;
-mod proposer_rank;
 mod queries;
 mod queue;
 mod read;

@@ -226,7 +226,7 @@ fn avoiding_behind(
     targets: &[(MemberNumber, Vec<(Slot, Slot)>)],
     cx: &Context<'_>,
 ) -> SmallMap<MemberNumber, Vec<(Slot, Slot)>> {
-    let is_fit = |member: &MemberNumber| cx.fitness(*member) == Fitness::Fit;
+    let is_fit = |member: &MemberNumber| cx.fitness(*member) < Fitness::Behind;
     let mut fit: SmallMap<MemberNumber, Vec<(Slot, Slot)>> = SmallMap::new();
     for (member, ranges) in targets {
         if is_fit(member) {

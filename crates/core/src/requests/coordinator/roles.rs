@@ -3,7 +3,6 @@
 //! Any server may propose. Two proposers of one key are safe, but preempt each other, so all servers try to choose the same proposer. The
 //! first choice is the slot's master in the routing map: cluster clients send their requests there.
 
-use super::proposer_rank::{Drawback, ProposerRank, best};
 use crate::{
     base::{ids::MemberNumber, small_sort::SmallSort},
     bug::Bug,
@@ -43,24 +42,35 @@ pub(super) fn candidates<'a>(slot: Slot, cx: &'a Context<'_>) -> impl Iterator<I
     master.into_iter().chain(owners.iter().copied().filter(move |owner| Some(*owner) != master))
 }
 
-/// The first of the owners with the best verdict. If all are unfit, one is still chosen (rule R107).
+/// The verdict by which an owner gets proposals and duties. With several data centres a slow one keeps them: the next may be far away.
 #[inline]
-pub(super) fn fittest(
-    mut owners: impl Iterator<Item = MemberNumber>,
-    cx: &Context<'_>,
-) -> Option<MemberNumber> {
-    match owners.next()? {
-        first if cx.fitness(first) == Fitness::Fit => Some(first),
-        first => core::iter::once(first).chain(owners).min_by_key(|owner| cx.fitness(*owner)),
+fn verdict(owner: MemberNumber, cx: &Context<'_>) -> Fitness {
+    match cx.fitness(owner) {
+        Fitness::Slow if !cx.layout.has_one_dc() => Fitness::Fit,
+        fitness => fitness,
     }
 }
 
-/// The owner with the background duties of a slot: active expiry, reclaiming and the sweep (rule R107). The batches of a straggler would
-/// lose against those of the owner that proposes in its place.
+/// The first owner with the least rank. The default is the least of all, so the common case needs no rank of the other owners.
+#[inline]
+fn first_best<R: Ord + Default + Copy>(
+    mut ranked: impl Iterator<Item = (MemberNumber, R)>,
+) -> Option<MemberNumber> {
+    match ranked.next()? {
+        (owner, rank) if rank == R::default() => Some(owner),
+        first => core::iter::once(first).chain(ranked).min_by_key(|(_, rank)| *rank).map(|(owner, _)| owner),
+    }
+}
+
+/// The first of the owners with the best verdict. If all are unfit, one is still chosen (rule R107).
+#[inline]
+pub(super) fn fittest(owners: impl Iterator<Item = MemberNumber>, cx: &Context<'_>) -> Option<MemberNumber> {
+    first_best(owners.map(|owner| (owner, verdict(owner, cx))))
+}
+
+/// The owner with the background duties of a slot: active expiry, reclaiming and the sweep (rule R107).
 pub(super) fn duty_holder(slot: Slot, cx: &Context<'_>) -> Option<MemberNumber> {
-    candidates(slot, cx)
-        .filter(|it| cx.is_live(*it))
-        .min_by_key(|it| (cx.fitness(*it), yields_as_straggler(*it, cx)))
+    fittest(candidates(slot, cx).filter(|it| cx.is_live(*it)), cx)
 }
 
 /// Whether this owner's state of a slot lets it propose. A change may turn out to need a batch, and the proposer of a batch must vote.
@@ -71,17 +81,11 @@ pub(super) fn may_propose(request: &Request, slot: Slot, cx: &Context<'_>) -> bo
     !(cx.withholds(slot) || cx.acceptor().is_barred(slot) && may_be_batch())
 }
 
-/// Whether an owner leaves its proposals to the next one because it is a straggler. With several data centres the next one may be far away.
-#[inline]
-fn yields_as_straggler(owner: MemberNumber, cx: &Context<'_>) -> bool {
-    cx.liveness.stragglers.contains(owner) && cx.layout.has_one_dc()
-}
-
 /// Whether this server is the usual proposer of a slot, and another owner proposes in its place.
 #[inline]
 pub(super) fn is_replaced(slot: Slot, cx: &Context<'_>) -> bool {
     let replaces = |owner| cx.is_live_with_good_clock(owner) && !cx.is_straggler(owner);
-    yields_as_straggler(cx.config.me, cx)
+    matches!(verdict(cx.config.me, cx), Fitness::Slow | Fitness::Blocked)
         && candidates(slot, cx).next() == Some(cx.config.me)
         && candidates(slot, cx).skip(1).all(replaces)
 }
@@ -118,6 +122,15 @@ pub(super) fn proposes_batches(slot: Slot, cx: &Context<'_>) -> bool {
         == Some(cx.config.me)
 }
 
+/// How well an owner suits as the proposer. Less is better.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+struct Rank {
+    /// It probably cannot tell the outcome.
+    is_last_resort: bool,
+    /// Its verdict, or a worse one for a drawback that this server knows of.
+    fitness: Fitness,
+}
+
 /// What the choice of a proposer depends on.
 struct ProposerChoice<'a, 'b> {
     request: &'a Request,
@@ -140,49 +153,54 @@ impl ProposerChoice<'_, '_> {
         {
             return Some(owner);
         }
-        let owners = candidates(slot, cx).filter(|owner| !refused.contains(owner));
-        best(owners.filter_map(|owner| Some((owner, self.rank(owner)?))))
-    }
-
-    fn rank(&self, owner: MemberNumber) -> Option<ProposerRank> {
-        // Inlining reduces each call of `has` to one of its arms.
-        ProposerRank::of(
-            #[inline(always)]
-            |drawback| self.has(owner, drawback),
-        )
+        let owners = candidates(slot, cx).filter(|it| !refused.contains(it) && self.is_available(*it));
+        first_best(owners.map(|owner| (owner, self.rank(owner))))
     }
 
     #[inline(always)]
-    fn has(&self, owner: MemberNumber, drawback: Drawback) -> bool {
-        let ProposerChoice { request, slot, is_ordered, cx } = *self;
-        let me = cx.config.me;
-        match drawback {
-            Drawback::Unavailable if owner == me => !(may_propose(request, slot, cx) && cx.config.confirmed),
-            Drawback::Unavailable => !cx.liveness.is_live(owner),
-            Drawback::WrongClock => owner != me && cx.clocks.is_wrong(owner, me),
-            Drawback::LosingSlot => {
-                cx.layout_record.joint_owners(slot).is_some_and(|next| !next.contains(&owner))
-            }
-            Drawback::Lagging => self.lags(owner),
-            Drawback::Leaving => cx.layout_record.leaves(owner),
-            Drawback::Full => is_full(owner, cx),
-            Drawback::Exhausted => is_exhausted(owner, cx),
-            Drawback::Unresponsive => self.is_unresponsive(owner),
-            Drawback::SteppingAside => is_ordered && cx.liveness.connectivity.steps_aside(owner, me),
-            // A sloppy delete may be a plain write. The straggler passes it on if it is not.
-            Drawback::Straggler => yields_as_straggler(owner, cx) && (request.level.strict || !self.is_del()),
-            Drawback::Unfit(least) => cx.fitness(owner) >= least,
+    fn is_available(&self, owner: MemberNumber) -> bool {
+        let ProposerChoice { request, slot, cx, .. } = *self;
+        match owner == cx.config.me {
+            true => may_propose(request, slot, cx) && cx.config.confirmed,
+            false => cx.liveness.is_live(owner),
         }
     }
 
-    fn is_del(&self) -> bool {
-        matches!(self.request.op, Op::Delete { basis: Basis::Plain })
+    #[inline(always)]
+    fn rank(&self, owner: MemberNumber) -> Rank {
+        let cx = self.cx;
+        let mut rank = Rank { is_last_resort: self.is_misplaced(owner), fitness: verdict(owner, cx) };
+        // A sloppy delete may be a plain write. The owner passes it on if it is not.
+        if matches!(rank.fitness, Fitness::Slow | Fitness::Blocked) && self.is_sloppy_del() {
+            rank.fitness = Fitness::Fit;
+        }
+        // A member that leaves may be gone before it knows the outcome.
+        if self.lags(owner) || cx.layout_record.leaves(owner) || is_full(owner, cx) {
+            let least = if is_exhausted(owner, cx) { Fitness::HungDisk } else { Fitness::Behind };
+            rank.fitness = rank.fitness.max(least);
+            rank.is_last_resort |= self.is_unresponsive(owner);
+        }
+        rank
+    }
+
+    /// Whether a peer's clock is wrong, or a layout change takes the slot from an owner. That one would see no further proposals, which it
+    /// needs to learn an outcome (rule R39).
+    #[inline(always)]
+    fn is_misplaced(&self, owner: MemberNumber) -> bool {
+        let (cx, me) = (self.cx, self.cx.config.me);
+        owner != me && cx.clocks.is_wrong(owner, me)
+            || cx.layout_record.joint_owners(self.slot).is_some_and(|next| !next.contains(&owner))
+    }
+
+    fn is_sloppy_del(&self) -> bool {
+        let is_del = matches!(self.request.op, Op::Delete { basis: Basis::Plain });
+        is_del && !self.is_ordered && !self.request.level.strict
     }
 
     #[inline]
     fn lags(&self, owner: MemberNumber) -> bool {
         let cx = self.cx;
-        if self.is_del() && !self.is_ordered && !self.request.level.strict {
+        if self.is_sloppy_del() {
             // Servers often disagree on who is slow, and with two proposers a plain delete would count twice.
             return cx.liveness.is_stalled(owner, cx.now);
         }
@@ -208,17 +226,12 @@ impl ProposerChoice<'_, '_> {
         if ends.clone().next().is_none() || cx.config.bug.is(Bug::BrokenLinkIgnored) {
             return None;
         }
-        let unsuitable = [
-            Drawback::Unavailable,
-            Drawback::WrongClock,
-            Drawback::LosingSlot,
-            Drawback::SteppingAside,
-            Drawback::Full,
-            Drawback::Unfit(Fitness::HungDisk),
-        ];
         let suitable = cx.layout.owners(self.slot).iter().copied().filter(|&owner| {
             let is_reached = !cx.liveness.is_unresponsive(owner) && ends.clone().all(|end| end != owner);
-            is_reached && !refused.contains(&owner) && !unsuitable.iter().any(|it| self.has(owner, *it))
+            let has_disk =
+                !is_full(owner, cx) && !matches!(cx.fitness(owner), Fitness::Blocked | Fitness::HungDisk);
+            let is_willing = !refused.contains(&owner) && self.is_available(owner);
+            is_reached && has_disk && is_willing && !self.is_misplaced(owner)
         });
         fittest(suitable, cx)
     }

@@ -119,7 +119,7 @@ impl ParallelReads {
         cx.owns(slot)
             && !cx.withholds(slot)
             && !cx.acceptor().is_reserved(slot)
-            && cx.fitness(cx.config.me) == Fitness::Fit
+            && cx.fitness(cx.config.me) < Fitness::Behind
             && self.slots.get(&slot).is_none_or(|it| !it.forwards(cx.now.mono_ms))
     }
 

@@ -357,10 +357,7 @@ impl Votes {
     /// Whether the round depends on an owner that is known to be slow, and a new round may not: this one was preempted, or an owner has come
     /// back since. An owner whose disk hangs answers pings, and the wait for a slow owner grows to seconds.
     pub(super) fn awaits_straggler(&self, job: &Job, cx: &Context<'_>) -> bool {
-        let keeps_up = |owner: &MemberNumber| {
-            self.counted.contains(owner)
-                || !(cx.is_straggler(*owner) || cx.liveness.connectivity.steps_aside(*owner, cx.config.me))
-        };
+        let keeps_up = |owner: &MemberNumber| self.counted.contains(owner) || !cx.is_straggler(*owner);
         let has_new_voter = |count: u8| voters(job.slot, cx).len() > usize::from(count);
         self.began_ms + BATCH_ROUND_MS + self.work_ms + trip_ms(&self.outstanding, cx) <= cx.now.mono_ms
             && match self.request {

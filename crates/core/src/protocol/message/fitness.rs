@@ -1,8 +1,4 @@
-//! The messages by which a server finds out that it is much slower than its peers, and tells them that, whom it does not reach, and
-//! whether it is fit.
-
-use crate::base::ids::MemberNumber;
-use alloc::vec::Vec;
+//! What a server reports on itself (rule R106).
 
 /// How long work has waited in a shard, in milliseconds. `None`: there was nothing to measure.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -15,28 +11,16 @@ pub struct Waits {
     pub network_ms: Option<u64>,
 }
 
-/// What keeps a shard from being a good proposer (rule R71).
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Reach {
-    /// The members that do not answer the shard.
-    pub unreached: Vec<MemberNumber>,
-    /// The shard stops, or its log has stalled.
-    pub steps_aside: bool,
-}
-
-impl Reach {
-    /// Whether there is nothing to report.
-    pub(crate) fn is_whole(&self) -> bool {
-        self.unreached.is_empty() && !self.steps_aside
-    }
-}
-
 /// The verdict on a running server, from best to worst (rule R106).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub enum Fitness {
     /// Nothing is wrong.
     #[default]
     Fit,
+    /// Work waits much longer there than at its peers.
+    Slow,
+    /// It cannot finish proposals: its log has stalled, or it stops.
+    Blocked,
     /// It lacks data of its slots, and fetches that from the other owners.
     Behind,
     /// Most of its links wait for retransmissions again and again.
@@ -47,12 +31,28 @@ pub enum Fitness {
 
 impl Fitness {
     /// All verdicts, from best to worst.
-    pub const ALL: [Fitness; 4] = [Fitness::Fit, Fitness::Behind, Fitness::PacketLoss, Fitness::HungDisk];
+    pub const ALL: [Fitness; 6] = [
+        Fitness::Fit,
+        Fitness::Slow,
+        Fitness::Blocked,
+        Fitness::Behind,
+        Fitness::PacketLoss,
+        Fitness::HungDisk,
+    ];
+
+    /// The verdict for the routing map, Sentinel and health checks. A slow or blocked server keeps its clients: these verdicts come and
+    /// go within seconds, and to move clients costs more than to move proposals.
+    #[must_use]
+    pub fn for_clients(self) -> Fitness {
+        if self < Fitness::Behind { Fitness::Fit } else { self }
+    }
 
     /// The name in reports and metrics.
     pub fn name(self) -> &'static str {
         match self {
             Fitness::Fit => "fit",
+            Fitness::Slow => "slow",
+            Fitness::Blocked => "blocked",
             Fitness::Behind => "behind",
             Fitness::PacketLoss => "packet_loss",
             Fitness::HungDisk => "hung_disk",
@@ -70,6 +70,12 @@ pub struct FitnessReport {
 }
 
 impl FitnessReport {
+    /// With the verdict [for clients](Fitness::for_clients).
+    #[must_use]
+    pub fn for_clients(self) -> FitnessReport {
+        FitnessReport { fitness: self.fitness.for_clients(), ..self }
+    }
+
     /// The report for the shards of both reports.
     #[must_use]
     pub fn combine(self, other: FitnessReport) -> FitnessReport {
@@ -80,25 +86,17 @@ impl FitnessReport {
     }
 }
 
-/// A message about stragglers.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum StragglerMessage {
-    /// Asks for the receiver's recent waits.
-    Ask,
-    /// The answer.
-    Waits(Waits),
-    /// The sender is a straggler.
-    Avoid {
-        /// For how long others should be preferred to it, in milliseconds.
-        for_ms: u64,
-    },
-    /// The sender's report.
-    Reach(Reach),
-    /// Precedes the answer to a ping, and follows each change of the verdict.
-    Verdict {
-        /// Of the sender's whole server.
-        report: FitnessReport,
-        /// The sender knows that its answers may be late, so they say nothing about the receiver's network.
-        is_delayed: bool,
-    },
+/// What a shard tells its peers with each answer to a ping, and when the verdict changes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct SelfReport {
+    /// On its whole server.
+    pub verdict: FitnessReport,
+    /// Its recent waits, with which the receiver compares its own.
+    pub waits: Waits,
+    /// It knows that its answers may be late, so they say nothing about the receiver's network.
+    pub is_delayed: bool,
+    /// Its disk is full (rule R42).
+    pub is_full: bool,
+    /// Its disk is too full even for deletes.
+    pub is_exhausted: bool,
 }
