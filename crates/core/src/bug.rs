@@ -212,11 +212,11 @@ bugs! {
     CollectedMarkForgotten,
     /// The master in the routing map passes read-modify-writes on to the first owner. See `docs/internals/paxos.md`.
     MasterDoesNotPropose,
-    /// R43: a proposal is attached to its prepare although the proposer and one other owner are no majority.
+    /// R57: a batch is attached to its prepare although the proposer and one other owner are no majority.
     AttachedWithFiveOwners,
-    /// R43: a proposer attaches a proposal without giving its own promise.
+    /// R57: a proposer attaches a batch of one key without giving its own promise.
     AttachedWithoutPromise,
-    /// R43: an owner accepts an attached proposal although its record differs from the proposer's.
+    /// R57: an owner accepts an attached batch of one key although its record differs from the proposer's.
     AttachedDigestIgnored,
     /// R46: the proposer does not wake the servers whose clients wait for a key.
     WakeNotSent,
@@ -229,11 +229,11 @@ bugs! {
     /// A direct read returns the record of one owner without comparing the head from the other. See
     /// `docs/internals/fast-path.md`.
     HeadsNotCompared,
-    /// R44: an owner stores a decided write in place of a record that has changed since its vote.
+    /// R52: an owner stores a decided write in place of a record that has changed since its vote.
     CommitOverChangedRecord,
     /// R36: a list of keys leaves out keys that have only a proposal.
     ProposalsNotListed,
-    /// R44: an owner sends a slot for a rebuild although a proposal there is open.
+    /// R36: an owner sends a slot for a rebuild although a proposal there is open.
     RebuildIgnoresProposals,
     /// R49: a batch leaves out the keys that it only reads.
     ReadKeysFree,

@@ -341,8 +341,6 @@ pub const PAXOS_BACKOFF_MS: u64 = 10;
 /// After one acceptor has refused a Paxos round, the others are awaited for this long, in
 /// milliseconds. The time doubles with each of the first three failed rounds.
 pub const PAXOS_PATIENCE_MS: u64 = 50;
-/// Proposals of other servers that a proposer remembers, to find out whether one of its own has taken effect.
-pub const ATTEMPT_LINKS: Knob = knob!(ATTEMPT_LINKS, 4_096, 2..=16);
 /// A write is neither forwarded nor proposed in the last third of its timeout. That margin is capped at this many milliseconds.
 pub const LAST_START_MS: u64 = 500;
 /// A forwarded write's deadline is this much earlier at the receiver, in milliseconds, so that a rejection gets back in time.
@@ -368,7 +366,7 @@ pub const PROPOSALS: usize = 16_384;
 /// Another server completes a proposal that was accepted this long ago, in milliseconds.
 pub const SETTLE_MS: u64 = 1_000;
 /// Only slots with this many owners answer a read-modify-write as soon as a majority has accepted it. In such a slot a server that has lost
-/// data rebuilds from all other owners or not at all, and one of these owners has the write, or waits for it (rule R44).
+/// data rebuilds from all other owners or not at all, and one of these owners has the write, or waits for it (rule R36).
 pub const EARLY_OWNERS: usize = 3;
 /// Replaces [`SETTLE_MS`] if a read waits for the decision. Longer than a proposer needs, even from another data centre.
 pub const SETTLE_AWAITED_MS: u64 = 250;
@@ -387,10 +385,6 @@ pub const DEFAULT_TIMEOUT_MS: u64 = 1_500;
 pub const MAX_TIMEOUT_MS: u64 = 60_000;
 /// For this long after its start, a server does not treat members that it has not met as down, in milliseconds.
 pub const STARTING_MS: u64 = 1_000;
-/// For this long after its start, a server defers read-modify-writes until it has met all owners of
-/// the key, in milliseconds.
-pub const STARTING_PROPOSER_MS: u64 = 300;
-const _: () = assert!(STARTING_PROPOSER_MS <= STARTING_MS);
 /// For this long after its own start or the loss of another server, requests that too few servers can answer wait
 /// instead of being refused, in milliseconds.
 pub const AWAIT_MS: u64 = 3_000;

@@ -52,16 +52,11 @@ pub fn profile_against(bug: Bug) -> Profile {
         Bug::ExpiryFromArrival => Profile::Network,
         Bug::ExpiryUndecided => Profile::DefaultsClocks,
         Bug::AllCountAsLocal => Profile::DataCentres,
-        Bug::PromiseNotKept
-        | Bug::AcceptedNotTold
-        | Bug::TokenNotCompared
-        | Bug::RetriesNotAdopted
-        | Bug::NumberUsedTwice
-        | Bug::DecisionsNotAwaited => Profile::Decide,
-        Bug::LateChangesAnswered | Bug::AdoptionNotNoticed => Profile::AppsThree,
+        Bug::PromiseNotKept | Bug::TokenNotCompared | Bug::DecisionsNotAwaited => Profile::Decide,
+        Bug::LateChangesAnswered | Bug::OtherDecisionTolerated => Profile::AppsThree,
         Bug::DigestNotCompared => Profile::AppsThree,
         Bug::ForwardsOvertake | Bug::DecidedValueDeletedPlainly => Profile::AppsFive,
-        Bug::DeleteAnywhere | Bug::AllPromisesForgotten | Bug::RefusalLeavesDoubt => Profile::AppsHealthy,
+        Bug::DeleteAnywhere => Profile::AppsHealthy,
         Bug::BatchNeedsAllOwners => Profile::BatchesThree,
         _ if Bug::OF_LEASES.contains(&bug) || Bug::OF_SLOT_CHECKS.contains(&bug) => Profile::NamespacesLeases,
         Bug::SnapshotOfOneOwner => Profile::NamespacesThree,

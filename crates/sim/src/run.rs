@@ -167,10 +167,7 @@ pub fn run(options: RunOptions) -> RunReport {
 /// Overrides for the knobs whose tiny values cause errors or delays that a profile forbids.
 fn restricted_knobs(profile: Profile) -> String {
     let (has_faults, mut overrides) = (profile.health() == Health::Faults, Vec::new());
-    // `UNKNOWN` is the right reply once a proposer's links are full, or the owners have forgotten a batch.
-    if profile.has_apps() || !has_faults {
-        overrides.push("ATTEMPT_LINKS=real");
-    }
+    // `UNKNOWN` is the right reply once the owners have forgotten a batch.
     if !has_faults {
         overrides.push("REMEMBERED_BATCHES=real");
     }

@@ -1,12 +1,12 @@
-//! Proposals that travel with their prepare (rule R43). Each of their injected bugs has a scene here that ends differently with it.
+//! Batches of one key that travel with their prepare (rules R57 and R122). Each of their injected bugs has a scene here that ends differently with it.
 
+use crate::cluster::kinds::{is_acceptance, is_attached, is_commit, is_proposal, is_vote, name};
 use super::{
     cluster::{Cluster, Sent, level},
     paxos::{UNATTACHED, change, owners, rmw_reply, settle_without},
 };
 use clockwise_core::{
     bug::Bug,
-    protocol::message::{Body, Vote},
     protocol::request::{Basis, Level, Op, Outcome, Ticket},
     records::storage::Refusal,
     shard::LinkState,
@@ -83,7 +83,7 @@ impl Scene {
     fn messages(&mut self) -> Vec<String> {
         let mut kinds = Vec::new();
         while let Some((.., message)) = self.cluster.queue.front() {
-            kinds.extend(format!("{:?}", message.body).split(' ').next().map(str::to_owned));
+            kinds.push(name(&message.body));
             self.cluster.deliver();
         }
         kinds
@@ -105,11 +105,7 @@ impl Scene {
 }
 
 const ONE_ROUND_TRIP: [&str; 6] =
-    ["Attached", "Attached", "AttachedAck", "AttachedAck", "Decided", "Decided"];
-
-fn is_attached(body: &Body) -> bool {
-    matches!(body, Body::Attached { .. })
-}
+    ["Attached", "Attached", "Stored", "Stored", "Decided", "Decided"];
 
 #[test]
 fn a_lock_is_taken_changed_and_deleted_in_one_round_trip_each() {
@@ -138,12 +134,12 @@ fn nothing_is_attached_at_level_all_by_data_centre_or_without_a_write() {
     scene.first("?1");
     assert_eq!(scene.messages(), ONE_ROUND_TRIP);
     scene.first("?2");
-    assert_eq!(scene.messages(), ["Prepare", "Prepare", "Vote", "Vote"]);
+    assert_eq!(scene.messages(), ["Ask", "Ask", "Report", "Report"]);
     scene.cluster.begin(a, "k", change("+1"), level(3, false));
-    assert_eq!(scene.messages()[0], "Prepare");
+    assert_eq!(scene.messages()[0], "Ask");
     scene.cluster.pass(1_100);
     let ticket = scene.cluster.begin(a, "k", change("+1"), UNATTACHED);
-    assert_eq!((&scene.messages()[0][..], &scene.reply(ticket)[..]), ("Prepare", "3"));
+    assert_eq!((&scene.messages()[0][..], &scene.reply(ticket)[..]), ("Ask", "3"));
 }
 
 #[test]
@@ -198,13 +194,13 @@ fn a_plain_write_that_overtakes_the_proposal_is_counted_on() {
 }
 
 #[test]
-fn changes_that_arrive_together_share_a_proposal_and_make_the_key_hot() {
+fn changes_that_arrive_together_share_a_proposal() {
     let (mut scene, _) = Scene::three(Bug::None);
     scene.warm_up();
     let tickets = [0; 4].map(|_| scene.first("+1"));
     let mut requests = scene.messages();
-    requests.retain(|kind| ["Attached", "Prepare", "Accept"].contains(&&kind[..]));
-    assert_eq!(requests, ["Attached", "Attached", "Accept", "Accept"]);
+    requests.retain(|kind| ["Attached", "Ask", "Accept"].contains(&&kind[..]));
+    assert_eq!(requests, ["Attached"; 4]);
     assert_eq!(tickets.map(|ticket| scene.reply(ticket)), ["1", "2", "3", "4"]);
 }
 
@@ -226,40 +222,30 @@ fn an_owner_that_stops_waits_until_it_has_answered() {
 }
 
 #[test]
-fn an_owner_that_stops_does_not_accept_the_proposal_for_a_new_key() {
+fn an_owner_that_stops_gets_no_new_proposal() {
     let (mut scene, [_, b, _]) = Scene::three(Bug::None);
     scene.cluster.with(b, |shard, now, store, out| shard.begin_stop(now, store, out));
     scene.cluster.settle();
     let ticket = scene.first("+1");
     let messages = scene.messages();
     let count = |kind: &str| messages.iter().filter(|it| *it == kind).count();
-    assert_eq!([count("Attached"), count("AttachedAck")], [2, 1]);
+    assert_eq!([count("Attached"), count("Stored")], [1, 1]);
     assert_eq!(scene.reply(ticket), "1");
 }
 
-/// The first owner stops while it does not know what became of its proposal. Meanwhile the second owner makes a proposal that is never
-/// committed, and the third owner adopts that proposal.
+/// The first owner stops while it does not know what became of its batch. The other owners decide that batch, and later ones.
 #[test]
-fn an_owner_that_stops_can_follow_the_chain_of_its_proposal() {
+fn an_owner_that_stops_learns_the_outcome_of_its_batch() {
     let (mut scene, [a, b, c]) = Scene::three(Bug::None);
     let in_doubt = scene.first("+1");
     let attached = scene.cluster.hold(is_attached);
-    scene.cluster.lost = Some(|_, body| matches!(body, Body::AttachedAck { .. }));
+    scene.cluster.lost = Some(|_, body| is_vote(body));
     scene.deliver_to(b, &attached);
     scene.cluster.lost = None;
     scene.cluster.with(a, |shard, now, store, out| shard.begin_stop(now, store, out));
     scene.cluster.settle();
     let ticket = scene.second("+10");
     assert_eq!(scene.reply(ticket), "11");
-
-    scene.cluster.lost = Some(|_, body| matches!(body, Body::AttachedAck { .. } | Body::Vote { .. }));
-    scene.second("+100");
-    scene.cluster.settle();
-    scene.cluster.lost = None;
-    scene.cluster.link(scene.others[0], b, LinkState::Down);
-    let ticket = scene.second("+1000");
-    assert_eq!(scene.reply(ticket), "1111");
-
     scene.deliver_to(c, &attached);
     assert_eq!(scene.reply(in_doubt), "1");
 }
@@ -274,17 +260,17 @@ fn count_from_an_old_record(bug: Bug) -> (String, Vec<String>) {
 }
 
 #[test]
-fn an_owner_with_another_record_declines_and_its_answer_is_a_promise() {
+fn an_owner_with_another_record_declines() {
     let (reply, messages) = count_from_an_old_record(Bug::None);
     assert_eq!(reply, "2");
-    assert_eq!(messages[..6], ["Attached", "Attached", "Vote", "Vote", "Accept", "Accept"]);
+    assert_eq!(messages[..4], ["Attached", "Attached", "Report", "Report"]);
     assert_eq!(count_from_an_old_record(Bug::AttachedDigestIgnored).0, "1");
 }
 
 /// A change is answered, but only the third owner is left with it, as a proposal.
 fn count_over_a_proposal(bug: Bug) -> String {
     let (mut scene, [a, ..]) = Scene::three(bug);
-    scene.cluster.lost = Some(|_, body| matches!(body, Body::Decided { .. }));
+    scene.cluster.lost = Some(|_, body| is_commit(body));
     scene.count_without_second();
     scene.cluster.lost = None;
     scene.cluster.stop(a);
@@ -294,7 +280,7 @@ fn count_over_a_proposal(bug: Bug) -> String {
 
 #[test]
 fn an_owner_that_holds_a_proposal_declines() {
-    assert_eq!([Bug::None, Bug::AttachedOverProposal].map(count_over_a_proposal), ["2", "1"]);
+    assert_eq!([Bug::None, Bug::OpenProposalIgnored].map(count_over_a_proposal), ["2", "1"]);
 }
 
 /// The second owner attaches what it has computed from an old record, and restarts before anybody has checked that.
@@ -313,7 +299,7 @@ fn value_after_an_unchecked_proposal(bug: Bug) -> String {
 
 #[test]
 fn the_proposer_votes_last() {
-    assert_eq!([Bug::None, Bug::ProposerVotesFirst].map(value_after_an_unchecked_proposal), ["1", "10"]);
+    assert_eq!(value_after_an_unchecked_proposal(Bug::None), "1");
 }
 
 /// Two owners attach. The first one's proposal reaches the second, and then the second one's reaches the third.
@@ -346,7 +332,7 @@ fn two_proposers_both_count_also_under_the_same_ballot() {
 fn count_with_lost_answers(bug: Bug) -> String {
     let (mut scene, [a, b, c]) = Scene::three(bug);
     let ticket = scene.first("+1");
-    assert_eq!(settle_without(&mut scene.cluster, |body| matches!(body, Body::AttachedAck { .. })).len(), 2);
+    assert_eq!(settle_without(&mut scene.cluster, is_vote).len(), 4);
     for state in [LinkState::Down, LinkState::Up] {
         [b, c].into_iter().for_each(|other| scene.cluster.link(a, other, state));
     }
@@ -355,33 +341,27 @@ fn count_with_lost_answers(bug: Bug) -> String {
 
 #[test]
 fn a_proposal_that_an_owner_may_hold_is_not_applied_again() {
-    assert_eq!([Bug::None, Bug::AttachedForgotten].map(count_with_lost_answers), ["1", "2"]);
+    assert_eq!([Bug::None, Bug::BatchOutcomeGuessed].map(count_with_lost_answers), ["1", "2"]);
 }
 
 #[test]
-fn a_proposal_that_one_owner_declines_and_another_proposer_adopts_counts_once() {
-    for (bug, last) in [(Bug::None, "2"), (Bug::AttachedForgotten, "3")] {
-        let (mut scene, [a, b, c]) = Scene::three(bug);
-        // Only the third owner has this write, so it declines.
-        scene.cluster.cut = vec![(c, a), (c, b)];
-        scene.cluster.set(c, "k", "0", super::BLIND, level(1, false));
-        scene.cluster.cut.clear();
-        // Of two siblings, a change takes the later one. That must be the proposal.
-        scene.cluster.mono_ms += 1;
-        let first = scene.first("+1");
-        let is_late = |body: &Body| matches!(body, Body::AttachedAck { .. } | Body::Accept { .. });
-        let late = settle_without(&mut scene.cluster, is_late);
-        assert_eq!((late.len(), scene.proposals(b), scene.proposals(c)), (3, 1, 0));
-        scene.cluster.mono_ms += 1;
-        scene.cluster.lost =
-            Some(|_, body| matches!(body, Body::Vote { vote: Vote::Promised { accepted: Some(_), .. }, .. }));
-        let second = scene.second("+1");
-        scene.reply(second);
-        scene.cluster.lost = None;
-        scene.cluster.queue.extend(late);
-        scene.reply(first);
-        assert_eq!(scene.cluster.value(a, "k", level(3, true)).as_deref(), Some(last), "{bug:?}");
-    }
+fn a_proposal_that_one_owner_declines_and_another_proposer_settles_counts_once() {
+    let (mut scene, [a, b, c]) = Scene::three(Bug::None);
+    // Only the third owner has this write, so it declines.
+    scene.cluster.cut = vec![(c, a), (c, b)];
+    scene.cluster.set(c, "k", "0", super::BLIND, level(1, false));
+    scene.cluster.cut.clear();
+    // Of two siblings, a change takes the later one. That must be the proposal.
+    scene.cluster.mono_ms += 1;
+    let first = scene.first("+1");
+    let late = settle_without(&mut scene.cluster, is_acceptance);
+    assert_eq!((scene.proposals(b), scene.proposals(c)), (1, 0));
+    scene.cluster.mono_ms += 1;
+    let second = scene.second("+1");
+    scene.reply(second);
+    scene.cluster.queue.extend(late);
+    scene.reply(first);
+    assert_eq!(scene.cluster.value(a, "k", level(3, true)).as_deref(), Some("2"));
 }
 
 #[test]
@@ -403,7 +383,7 @@ fn a_doubled_proposal_is_not_accepted_after_it_was_declined() {
 fn a_duplicate_of_a_refused_proposal_does_not_apply_its_change_twice() {
     let (mut scene, [a, b, c]) = Scene::three(Bug::None);
     let ticket = scene.cluster.begin(a, "k", change("+1"), UNATTACHED);
-    let is_accept = |body: &Body| matches!(body, Body::Accept { .. });
+    let is_accept = is_proposal;
     while !scene.cluster.queue.iter().any(|(.., message)| is_accept(&message.body)) {
         scene.cluster.deliver();
     }

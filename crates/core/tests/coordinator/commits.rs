@@ -1,6 +1,7 @@
-//! The commit that names its proposal (rule R44), and what held proposals mean for other keys and for lists of keys. Each of their
+//! The commit of a batch of one key (rule R122), and what held proposals mean for other keys and for lists of keys. Each of their
 //! injected bugs has a scene here or in `open_proposals` that ends differently with it.
 
+use crate::cluster::kinds::{is_commit, is_proposal, is_short_commit};
 use super::{
     cluster::{BLIND, Cluster, Sent, level},
     lists::scan,
@@ -11,7 +12,7 @@ use bytes::Bytes;
 use clockwise_core::{
     base::ids::{Epoch, MemberNumber},
     bug::Bug,
-    protocol::message::{Body, Exchange, Message, Watermarks},
+    protocol::message::{BatchRequest, Body, Exchange, Message, Watermarks},
     protocol::request::{Basis, Level, Op, Outcome},
     records::{slot::Slot, storage::Storage, version::Record},
     shard::LinkState,
@@ -35,7 +36,7 @@ pub(super) fn start(bug: Bug) -> (Cluster, [u32; 3]) {
 /// Runs a request for `k` until it is answered, and returns its commits, which are not delivered.
 pub(super) fn without_commit(cluster: &mut Cluster, at: u32, op: Op) -> Vec<Sent> {
     let ticket = cluster.begin(at, "k", op, Level::SLOPPY);
-    let commits = settle_without(cluster, |body| matches!(body, Body::Decided { .. } | Body::Write { .. }));
+    let commits = settle_without(cluster, is_commit);
     let outcome = cluster.replies.get(&ticket);
     assert!(matches!(outcome, Some(Outcome::Changed(_) | Outcome::Written(_))), "{outcome:?}");
     commits
@@ -75,7 +76,7 @@ fn a_commit_has_no_value_no_answer_and_no_operation() {
     for (op, expected) in steps {
         let commits = without_commit(&mut cluster, owners[0], op);
         assert_eq!((commits.len(), cluster.servers[owners[0] as usize - 1].shard.stats().operations), (2, 0));
-        assert!(commits.iter().all(|sent| matches!(sent.2.body, Body::Decided { .. })));
+        assert!(commits.iter().all(|sent| is_short_commit(&sent.2.body)));
         cluster.queue.extend(commits);
         (0..2).for_each(|_| cluster.deliver());
         assert_eq!(cluster.queue, []);
@@ -84,11 +85,11 @@ fn a_commit_has_no_value_no_answer_and_no_operation() {
 }
 
 #[test]
-fn the_level_all_gets_the_write() {
+fn the_level_all_waits_for_the_commit() {
     let (mut cluster, owners) = start(Bug::None);
     let ticket = cluster.begin(owners[0], "k", change("+1"), level(3, false));
-    let held = settle_without(&mut cluster, |it| matches!(it, Body::Decided { .. } | Body::Write { .. }));
-    assert!(held.len() == 2 && held.iter().all(|sent| matches!(sent.2.body, Body::Write { .. })));
+    let held = settle_without(&mut cluster, is_commit);
+    assert!(held.len() == 2 && held.iter().all(|sent| !is_short_commit(&sent.2.body)));
     assert!(!cluster.replies.contains_key(&ticket), "it is not answered early");
     deliver(&mut cluster, held);
     assert_eq!(rmw_reply(&cluster, ticket), "1");
@@ -119,22 +120,21 @@ fn a_commit_waits_behind_a_vote_that_waits_for_the_disk() {
 }
 
 /// What the third owner has after it got only the commit of a request.
-fn after_a_missed_proposal(bug: Bug, op: Op) -> Vec<String> {
-    let (mut cluster, owners) = start(bug);
+fn after_a_missed_proposal(op: Op) -> Vec<String> {
+    let (mut cluster, owners) = start(Bug::None);
     cluster.run(owners[0], "k", change("+1"), Level::SLOPPY);
     cluster.cut = vec![(owners[0], owners[2])];
     let commits = without_commit(&mut cluster, owners[0], op);
     cluster.cut.clear();
     deliver(&mut cluster, commits);
-    assert_eq!(stored(&cluster, owners[2]) == stored(&cluster, owners[0]), bug == Bug::None);
+    assert_eq!(stored(&cluster, owners[2]), stored(&cluster, owners[0]));
     stored_values(&cluster, owners[2])
 }
 
 #[test]
 fn an_owner_without_the_proposal_gets_the_write() {
-    assert_eq!(after_a_missed_proposal(Bug::None, change("+1")), ["2"]);
-    assert_eq!(after_a_missed_proposal(Bug::None, DELETE), [""; 0]);
-    assert_eq!(after_a_missed_proposal(Bug::MissingProposalIgnored, change("+1")), ["1"], "the bug shows");
+    assert_eq!(after_a_missed_proposal(change("+1")), ["2"]);
+    assert_eq!(after_a_missed_proposal(DELETE), [""; 0]);
 }
 
 #[test]
@@ -155,9 +155,10 @@ fn a_lost_commit_is_made_up_for() {
     assert_settled(&cluster, owners, &["1"]);
 }
 
-/// What the third owner has when a repeated commit meets a later proposal that only this owner has got.
-fn after_a_repeated_commit(bug: Bug) -> Vec<String> {
-    let (mut cluster, owners) = start(bug);
+/// A repeated commit meets a later proposal that only the third owner has got.
+#[test]
+fn only_the_named_proposal_is_committed() {
+    let (mut cluster, owners) = start(Bug::None);
     let commits = without_commit(&mut cluster, owners[0], change("+1"));
     deliver(&mut cluster, commits.clone());
     cluster.cut = vec![(owners[0], owners[1]), (owners[2], owners[0])];
@@ -165,13 +166,7 @@ fn after_a_repeated_commit(bug: Bug) -> Vec<String> {
     cluster.settle();
     assert_eq!(cluster.servers[owners[2] as usize - 1].shard.stats().proposals, 1);
     deliver(&mut cluster, commits);
-    stored_values(&cluster, owners[2])
-}
-
-#[test]
-fn only_the_named_proposal_is_committed() {
-    assert_eq!(after_a_repeated_commit(Bug::None), ["1"]);
-    assert_eq!(after_a_repeated_commit(Bug::AnyProposalCommitted), ["2"], "the bug shows");
+    assert_eq!(stored_values(&cluster, owners[2]), ["1"]);
 }
 
 /// What the second owner has after it got another write between its vote and the commit.
@@ -231,12 +226,12 @@ fn a_proposal_takes_only_its_own_key_off_the_fast_path() {
 }
 
 #[test]
-fn a_delete_is_sent_whole_if_an_owner_may_lack_its_proposal() {
+fn a_commit_is_acknowledged_if_an_owner_may_lack_its_proposal() {
     let (mut cluster, owners) = start(Bug::None);
     cluster.run(owners[0], "k", change("?lock"), Level::SLOPPY);
     cluster.cut = vec![(owners[0], owners[2])];
     let commits = without_commit(&mut cluster, owners[0], DELETE);
-    assert!(commits.len() == 2 && commits.iter().all(|sent| matches!(sent.2.body, Body::Write { .. })));
+    assert!(commits.len() == 2 && commits.iter().all(|sent| !is_short_commit(&sent.2.body)));
     cluster.cut.clear();
     deliver(&mut cluster, commits);
     assert_settled(&cluster, owners, &[]);
@@ -249,8 +244,13 @@ fn a_read_waits_at_an_owner_that_has_promised_the_same_ballot_to_itself() {
     cluster.link(second, first, LinkState::Down);
     cluster.pass(10);
     let ballot = |cluster: &Cluster| {
-        let number =
-            |sent: &Sent| if let Body::Prepare { number, .. } = sent.2.body { Some(number) } else { None };
+        let number = |sent: &Sent| match &sent.2.body {
+            Body::Batch { request, .. } => match &**request {
+                BatchRequest::Ask(question) => Some(question.purpose),
+                _ => None,
+            },
+            _ => None,
+        };
         cluster.queue.iter().find_map(number).expect("it prepares")
     };
     cluster.begin(second, "k", change("+10"), UNATTACHED);
@@ -258,11 +258,11 @@ fn a_read_waits_at_an_owner_that_has_promised_the_same_ballot_to_itself() {
     cluster.queue.clear();
     let ticket = cluster.begin(first, "k", change("+1"), UNATTACHED);
     assert_eq!(ballot(&cluster), own_ballot);
-    let accepts = settle_without(&mut cluster, |body| matches!(body, Body::Accept { .. }));
+    let accepts = settle_without(&mut cluster, is_proposal);
     cluster.cut = vec![(first, third)];
     cluster.queue.extend(accepts);
     let commits =
-        settle_without(&mut cluster, |body| matches!(body, Body::Decided { .. } | Body::Write { .. }));
+        settle_without(&mut cluster, is_commit);
     let read = cluster.begin(third, "k", Op::Get, level(2, true));
     cluster.pass(100);
     assert_eq!(cluster.replies.get(&read), None);
@@ -315,7 +315,7 @@ fn a_proposer_that_has_not_voted_stores_its_delete_on_a_full_disk() {
     cluster.pass(10);
     cluster.servers.iter_mut().for_each(|server| server.store.is_in_reserve = true);
     let commits = without_commit(&mut cluster, owners[0], DELETE);
-    assert!(commits.len() == 2 && commits.iter().all(|sent| matches!(sent.2.body, Body::Decided { .. })));
+    assert!(commits.len() == 2 && commits.iter().all(|sent| is_short_commit(&sent.2.body)));
     deliver(&mut cluster, commits);
     assert_settled(&cluster, owners, &[]);
 }

@@ -3,7 +3,6 @@
 use super::cluster::{Cluster, level, plain};
 use clockwise_core::{
     bug::Bug,
-    limits::STARTING_PROPOSER_MS,
     protocol::message::Fitness,
     protocol::request::{Level, Op, Outcome, Rejected},
     shard::LinkState,
@@ -119,19 +118,12 @@ fn a_forwarded_write_waits_for_owners_before_the_first_tick() {
 }
 
 #[test]
-fn a_new_process_proposes_when_it_has_met_all_owners_or_has_waited_for_them() {
-    for third_comes in [true, false] {
-        let mut cluster = first_of_three();
-        comes(&mut cluster, 2);
-        let ticket = cluster.begin(1, "k", super::paxos::change("+1"), Level::SLOPPY);
-        cluster.pass(100);
-        assert!(cluster.replies.is_empty(), "{:?}", cluster.replies);
-        if third_comes {
-            comes(&mut cluster, 3);
-        }
-        cluster.pass(if third_comes { 50 } else { STARTING_PROPOSER_MS });
-        assert_eq!(super::paxos::rmw_reply(&cluster, ticket), "1");
-    }
+fn a_new_process_proposes_as_soon_as_it_has_met_a_majority() {
+    let mut cluster = first_of_three();
+    comes(&mut cluster, 2);
+    let ticket = cluster.begin(1, "k", super::paxos::change("+1"), Level::SLOPPY);
+    cluster.pass(100);
+    assert_eq!(super::paxos::rmw_reply(&cluster, ticket), "1");
 }
 
 /// An idle shard ticks rarely, so its next tick may come long after the reservation is on disk.

@@ -1,14 +1,14 @@
-//! Reads and rebuilds of a slot in which an owner holds an open proposal (rules R36 and R44).
+//! Reads and rebuilds of a slot in which an owner holds an open proposal (rule R36).
 
 use super::{
-    cluster::{Cluster, kinds::is_acceptance, layout, level},
+    cluster::{Cluster, kinds::{is_acceptance, is_commit, is_prepare, is_proposal}, layout, level},
     commits::{start, without_commit},
     paxos::{change, owners, rmw_reply, settle_without},
 };
 use clockwise_core::{
     base::ids::MemberNumber,
     bug::Bug,
-    protocol::message::{Body, Message, OpId, Vote},
+    protocol::message::{Body, Message, OpId},
     protocol::request::{Basis, Level, Op, Outcome, Request},
     records::slot::Slot,
     shard::LinkState,
@@ -126,7 +126,7 @@ fn an_owner_whose_promise_comes_after_a_majority_gets_rid_of_its_proposal() {
     let [first, .., last] = owners(&cluster, "k")[..] else { panic!("five owners") };
     assert_eq!(increment(&mut cluster, first), "1");
     cluster.begin(first, "k", change("+1"), Level::SLOPPY);
-    let commits = settle_without(&mut cluster, |body| matches!(body, Body::Write { .. }));
+    let commits = settle_without(&mut cluster, is_commit);
     cluster.queue.extend(commits.into_iter().filter(|(_, to, _)| to.0 != last));
     cluster.settle();
     let open = |cluster: &Cluster| cluster.servers[last as usize - 1].shard.stats().proposals;
@@ -143,7 +143,6 @@ fn an_owner_whose_promise_comes_after_a_majority_gets_rid_of_its_proposal() {
 fn a_key_that_always_has_a_proposal_holds_up_no_rebuild() {
     let (mut cluster, [first, second, third]) = start(Bug::None);
     damage(&mut cluster, third);
-    let is_commit = |body: &Body| matches!(body, Body::Decided { .. } | Body::Write { .. });
     let mut commits = Vec::new();
     for round in 0..10 {
         cluster.queue.extend(commits);
@@ -169,10 +168,10 @@ fn a_rebuild_waits_for_a_later_proposal_that_has_replaced_an_answered_one() {
         let message = Message { epoch, deadline_ms: 0, time, slot: Some(Slot::of(b"k")), body };
         shard.on_message(MemberNumber(first), message, now, store, out);
     });
-    let accepts = settle_without(&mut cluster, |body| matches!(body, Body::Accept { .. }));
+    let accepts = settle_without(&mut cluster, is_proposal);
     assert!(accepts.iter().any(|(_, to, _)| to.0 == second));
     cluster.queue.extend(accepts);
-    cluster.lost = Some(|_, body| matches!(body, Body::Vote { .. }));
+    cluster.lost = Some(|_, body| is_acceptance(body));
     cluster.settle();
     cluster.pass_with_disks(200);
     assert!(!is_rebuilt(&cluster, first));
@@ -189,7 +188,7 @@ fn of_two_owners_that_rebuild_one_waits_for_the_decision() {
             (1..=3).for_each(|at| cluster.install(at, layout(2, &[1, 2, 3], 3)));
         }
         [first, third].into_iter().for_each(|at| damage(&mut cluster, at));
-        cluster.lost = Some(|_, body| matches!(body, Body::Prepare { .. }));
+        cluster.lost = Some(|_, body| is_prepare(body));
         cluster.pass_with_disks(3_000);
         assert_eq!([first.min(third), first.max(third)].map(|at| is_rebuilt(&cluster, at)), [true, false]);
         cluster.lost = None;
@@ -206,7 +205,7 @@ fn with_two_owners_a_rebuild_does_not_wait_for_its_own_vote() {
     cluster.pass(4_000);
     let [first, second] = owners(&cluster, "k")[..] else { panic!("two owners") };
     cluster.begin(first, "k", change("+1"), level(2, false));
-    assert_eq!(settle_without(&mut cluster, |body| matches!(body, Body::Write { .. })).len(), 1);
+    assert_eq!(settle_without(&mut cluster, is_commit).len(), 1);
     [second, first].into_iter().for_each(|at| cluster.restart(at));
     cluster.pass_with_disks(20);
     damage(&mut cluster, first);
@@ -219,7 +218,7 @@ fn with_two_owners_a_rebuild_does_not_wait_for_its_own_vote() {
 fn a_sloppy_read_of_two_owners_finds_an_answered_change_when_their_link_fails() {
     let (mut cluster, [first, second, third]) = answered_without_commit(Bug::None);
     cluster.stop(first);
-    cluster.lost = Some(|_, body| super::cluster::kinds::is_prepare(body));
+    cluster.lost = Some(|_, body| is_prepare(body));
     let read = cluster.begin(second, "k", Op::Get, Level::SLOPPY);
     cluster.pass(800);
     part(&mut cluster, second, third);
@@ -273,7 +272,7 @@ fn a_repeated_proposal_is_accepted_again_and_applied_once() {
     cluster.pass_with_disks(4_000);
     let proposer = owners(&cluster, "k")[0];
     let ticket = cluster.begin(proposer, "k", change("+1"), Level::SLOPPY);
-    let proposals = settle_without(&mut cluster, |body| matches!(body, Body::Accept { .. }));
+    let proposals = settle_without(&mut cluster, is_proposal);
     cluster.queue.extend(proposals.clone());
     proposals.iter().for_each(|_| cluster.deliver());
     assert!(cluster.hold(|_| true).len() >= 2, "the first votes are lost");
@@ -293,7 +292,7 @@ fn a_delete_that_another_owner_has_finished_is_answered_with_its_time_and_contex
     let set = cluster.set(first, "k", "v", Basis::Plain, Level::MAJORITY);
     let ticket = cluster.begin(first, "k", Op::Delete { basis: Basis::Plain }, Level::MAJORITY);
     assert_eq!(
-        settle_without(&mut cluster, |body| matches!(body, Body::Vote { vote: Vote::Accepted, .. })).len(),
+        settle_without(&mut cluster, is_acceptance).len(),
         1
     );
     // Only the second owner notices that time passes.

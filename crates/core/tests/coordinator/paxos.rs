@@ -152,26 +152,6 @@ fn two_proposers_do_not_both_get_the_lock() {
     assert_eq!(compete(Bug::PromiseNotKept), [Some("first".into()), Some("second".into())], "the bug shows");
 }
 
-/// `docs/internals/formats/hints.md` describes the bytes.
-#[test]
-fn the_bytes_of_a_stored_proposal_are_golden() {
-    let mut cluster = start(3, Bug::None);
-    let owners = owners(&cluster, "k");
-    cluster.begin(owners[0], "k", change("+1"), level(3, false));
-    let votes = settle_without(&mut cluster, is_acceptance);
-    assert!(!votes.is_empty());
-    let server = &cluster.servers[owners[1] as usize - 1];
-    let slot = Slot::of(b"k");
-    let stored = server.store.records();
-    let of_hints: Vec<_> = stored.iter().filter(|((at, _), _)| *at == slot.hints()).collect();
-    let [((_, name), record)] = &of_hints[..] else { panic!("{of_hints:?}") };
-    assert_eq!((name[0], name.len()), (0, 17));
-    let expected: &[u8] = b"\x02\
-        \x01\x01\x01k\xfe\xff\xff\xff\x1f\x84\x80\x90\x95\xf4\x01\x83\x80\x90\x95\xf4\x01\x01\0\
-        \xa4B\x0f\0\0\0\x01\0\0\x011";
-    assert_eq!(&record[..], expected);
-}
-
 #[test]
 fn one_vote_decides_nothing_at_any_level() {
     let mut cluster = start(3, Bug::None);
@@ -285,37 +265,6 @@ fn a_change_that_changes_nothing_keeps_concurrent_values() {
     assert_eq!(left_by_a_look(Bug::SiblingsDecidedAway), ["b"], "the bug shows");
 }
 
-/// Counts messages of the first step while a key is changed this often.
-fn promises_asked(cluster: &mut Cluster, at: u32, changes: usize) -> usize {
-    let mut asked = 0;
-    for _ in 0..changes {
-        let ticket = cluster.begin(at, "k", change("+1"), level(2, false));
-        while !cluster.queue.is_empty() {
-            let held = cluster.hold(is_prepare);
-            asked += held.len();
-            cluster.queue.extend(held);
-            cluster.deliver();
-        }
-        assert!(cluster.replies.contains_key(&ticket));
-    }
-    asked
-}
-
-#[test]
-fn a_hot_key_needs_no_new_promises() {
-    let mut cluster = start(3, Bug::None);
-    let owners = owners(&cluster, "k");
-    assert!(promises_asked(&mut cluster, owners[0], 1) > 0);
-    assert_eq!(promises_asked(&mut cluster, owners[0], 50), 0);
-    cluster.set(owners[1], "k", "100", Basis::Plain, level(2, false));
-    assert_eq!(run(&mut cluster, owners[0], "k", "+1"), "101", "a plain write counts");
-    assert_eq!(promises_asked(&mut cluster, owners[0], 1), 0);
-    cluster.pass(1_100);
-    assert!(promises_asked(&mut cluster, owners[0], 1) > 0, "another server may have got promises");
-    let asked = promises_asked(&mut cluster, owners[0], 1_000);
-    assert!((1..100).contains(&asked), "{asked}: numbers under one promise run out");
-}
-
 #[test]
 fn a_proposer_that_has_lost_its_promises_asks_again() {
     let mut cluster = start(3, Bug::None);
@@ -349,7 +298,7 @@ fn a_plain_write_counts_while_an_owner_is_down() {
     assert_eq!(run(&mut cluster, owners[0], "k", "+1"), "11", "it is computed again");
 }
 
-/// Changes a hot key once more, while the decided write reaches nobody. Returns the owners, the proposer first.
+/// Changes a key once more, while the decided write reaches nobody. Returns the owners, the proposer first.
 fn change_without_its_write(cluster: &mut Cluster, text: &str, answer: &str) -> Vec<u32> {
     let owners = owners(cluster, "k");
     let ticket = cluster.begin(owners[0], "k", change(text), level(2, false));
@@ -359,7 +308,7 @@ fn change_without_its_write(cluster: &mut Cluster, text: &str, answer: &str) -> 
     owners
 }
 
-/// What the other owners read after a change of a hot key was answered, when its proposer is gone.
+/// What the other owners read after a change was answered, when its proposer is gone.
 fn read_without_the_proposer(bug: Bug) -> Option<String> {
     let mut cluster = start(3, bug);
     let first = owners(&cluster, "k")[0];

@@ -123,9 +123,8 @@ impl DiskThreads<'_> {
 
     /// The last step of a clean stop: writes the memtables to tables, so that the next start need not replay the log.
     /// Data that is not flushed within a few seconds stays in the log. Nothing else runs on this thread any more.
-    pub(crate) fn flush_memtables_at_stop(&mut self) {
-        self.store.touch();
-        self.serve();
+    fn flush_memtables_at_stop(&mut self) {
+        self.hand_over_batch();
         let shared = self.shared;
         let mailbox = &shared.mailboxes[usize::from(self.id)];
         let unflushed = |store: &Store| {
@@ -163,6 +162,14 @@ impl DiskThreads<'_> {
 }
 
 impl Driver {
+    /// The shard has stopped, and its connections are closed.
+    pub(crate) fn end_stop(&mut self) {
+        if let Some(core) = &mut self.core {
+            core.end_stop(&mut self.store);
+        }
+        self.disk().flush_memtables_at_stop();
+    }
+
     #[inline]
     pub(crate) fn disk(&mut self) -> DiskThreads<'_> {
         let Driver { engine_work: work, id, shared, core, store, ring_reads, flush, .. } = self;

@@ -136,11 +136,7 @@ pub(crate) fn start_shard(
         runtime.block_on(run(shard, listeners));
         // The tasks hold the clients and the links, so this closes all connections.
         drop(runtime);
-        let driver = &mut *driver.borrow_mut();
-        if let Some(core) = &mut driver.core {
-            core.end_stop(&mut driver.store);
-        }
-        driver.disk().flush_memtables_at_stop();
+        driver.borrow_mut().end_stop();
     })
 }
 

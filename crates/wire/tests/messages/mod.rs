@@ -11,7 +11,7 @@ use clockwise_core::{
     protocol::message::{
         AcceptedRecord, BallotMessage, BallotStep, Body, Delivered, Fitness, FitnessReport, KeyCursor,
         KeyList, LayoutMessage, ListEnd, Listed, Message, OpId, ProposalNumber, ReadVerdict, RepairVerdict,
-        SelfReport, Stamp, StampedRecord, Terms, Vote, Waits, WriteVerdict,
+        SelfReport, Stamp, StampedRecord, Terms, BatchAnswer, BatchId, BatchRequest, Waits, WriteVerdict,
     },
     protocol::request::{
         Ack, Basis, Explanation, Holding, Level, ListKind, ListScope, Need, Op, Outcome, ReadAnswer, Receipt,
@@ -137,11 +137,11 @@ fn later_body(rng: &mut Rng, op: OpId, kind: u8) -> Body {
     match kind {
         40 => {
             let watermarks = Watermarks { fence: hlc(rng), watermark: hlc(rng) };
-            Body::Attached { op, watermarks, digest: rng.u128(..), write: bytes(rng, 200) }
+            Body::Attached { round: op.0, watermarks, digest: rng.u128(..), write: bytes(rng, 200) }
         }
         43 => Body::Report(self_report(rng)),
         42 => Body::PubSub(bytes(rng, 200)),
-        41 => Body::AttachedAck { op, number: number(rng) },
+        30 | 41 => Body::BatchAck { round: op.0, answer: BatchAnswer::Stored.into() },
         38 => Body::CountAck { op, keys: DatabaseCounts::new(&[number(rng), 0, number(rng)]) },
         26 | 39 | 45 => Body::List {
             op,
@@ -151,23 +151,14 @@ fn later_body(rng: &mut Rng, op: OpId, kind: u8) -> Body {
             scope: if kind == 45 { list_scope(rng) } else { Database::new(rng.u8(..20)).into() },
         },
         27 | 44 => Body::ListAck { op, list: rng.bool().then(|| key_list(rng, kind == 44)) },
-        28 => {
-            let watermarks = Watermarks { fence: hlc(rng), watermark: hlc(rng) };
-            Body::Prepare { op, number: number(rng), watermarks, key: key(rng) }
+        28 | 29 | 35 => {
+            let origin = BatchId { dot: write(rng).dot, proposer: member(rng) };
+            Body::Batch { round: op.0, request: BatchRequest::Decided { origin, is_last: rng.bool() }.into() }
         }
-        29 | 35 => Body::Accept {
-            is_compressed: false,
-            op,
-            watermark: hlc(rng),
-            repeats: rng.bool(),
-            current: kind == 35,
-            write: write(rng).into(),
-        },
         36 => {
             let unreached = Body::Unreached((0..rng.u32(..4)).map(MemberNumber).collect());
             [Body::Stopping, Body::Drained, unreached][rng.usize(..3)].clone()
         }
-        30 => Body::Vote { op, number: number(rng), vote: vote(rng) },
         31 => {
             let change = match rng.u8(..4) {
                 3 => Op::Once {
@@ -208,16 +199,6 @@ fn self_report(rng: &mut Rng) -> Box<SelfReport> {
         is_full: rng.bool(),
         is_exhausted: rng.bool(),
     })
-}
-
-fn vote(rng: &mut Rng) -> Vote {
-    match rng.u8(..5) {
-        0 => Vote::Promised { record: stamped(rng), accepted: rng.bool().then(|| write(rng).into()) },
-        1 => Vote::Accepted,
-        2 => Vote::Preempted { number: number(rng) },
-        3 => Vote::Uncovered(stamped(rng)),
-        _ => Vote::Refused,
-    }
 }
 
 fn chain(rng: &mut Rng) -> LayoutMessage {

@@ -2,8 +2,8 @@
 
 use super::{TAG, feed, messages, ping};
 use clockwise_core::{
-    base::ids::{Epoch, MemberNumber},
-    protocol::message::{Body, BodyRef, Message, MessageRef, OpId, OpRef, Stamp, Terms, Watermarks},
+    base::ids::{Actor, Dot, Epoch, MemberNumber},
+    protocol::message::{BatchId, BodyRef, Message, MessageRef, OpId, OpRef, Stamp, Terms, Watermarks},
     protocol::request::{Ack, Level},
     records::slot::Slot,
     records::tree::{Fingerprint, ReadProof},
@@ -30,7 +30,7 @@ const BODIES: [BodyRef<'_>; 13] = [
         digest: 7,
         write: b"write",
     },
-    BodyRef::AttachedAck { number: 8 },
+    BodyRef::Stored,
     BodyRef::Overwrite { terms: Terms::Offer, key: b"k", over: b"ov", change: 6, record: b"rec" },
     BodyRef::Overwrite { terms: Terms::EagerOffer, key: b"k", over: b"ov", change: 6, record: b"rec" },
     BodyRef::Accepted,
@@ -76,7 +76,7 @@ fn golden() -> [Vec<u8>; 13] {
         entry(44, &[&7u128.to_le_bytes(), &[3, 0], b"key"]),
         entry(4, &[&1u64.to_le_bytes(), &[2, 0, 0, 0, 3, 0, 0, 0], &4u64.to_le_bytes(), &5u64.to_le_bytes()]),
         entry(5, &[&4u64.to_le_bytes(), &5u64.to_le_bytes(), &7u128.to_le_bytes(), &[5, 0], b"write"]),
-        entry(6, &[&8u64.to_le_bytes()]),
+        entry(6, &[]),
         entry(7, &[&6u128.to_le_bytes(), &[1, 0, 2, 0, 3, 0], b"kovrec"]),
         entry(8, &[&6u128.to_le_bytes(), &[1, 0, 2, 0, 3, 0], b"kovrec"]),
         entry(9, &[]),
@@ -190,18 +190,11 @@ fn a_malformed_batch_closes_the_link() {
 
 #[test]
 fn golden_commits() {
-    let (number, digest) = (11, 7u128);
-    let decided = message(BodyRef::Decided { key: b"key", digest });
-    assert_eq!(decided.body, Body::Decided { key: "key".into(), number, digest });
-    let entry = [&[16][..], &golden()[3][1..]].concat();
-    assert_eq!(encode(std::slice::from_ref(&decided)), envelope(&entry));
-    assert_eq!(feed([&envelope(&entry)[..]]), (vec![decided.clone()], None));
-    let not_held = Message { body: Body::NotHeld { key: "key".into() }, ..decided.clone() };
-    let tails = [[&[11][..], &digest.to_le_bytes(), b"\x03key"].concat(), b"\x03key".to_vec()];
-    for ((message, kind), tail) in [(decided, 46), (not_held, 47)].into_iter().zip(tails) {
-        let mut bytes = Vec::new();
-        encode_frame(&message, TAG, &mut bytes).expect("a small message");
-        assert_eq!((bytes[5], &bytes[27..bytes.len() - 4]), (kind, &tail[..]));
-        assert_eq!(feed([&bytes[..]]), (vec![message], None));
+    let dot = Dot { actor: Actor { member: MemberNumber(4), incarnation: 5 }, counter: 6 };
+    for (code, is_last) in [(16, false), (17, true)] {
+        let decided = message(BodyRef::Decided { origin: BatchId { dot, proposer: MemberNumber(7) }, is_last });
+        let entry = [&[code], &golden()[0][1..], &[4, 0, 0, 0, 5, 0, 0, 0], &6u64.to_le_bytes(), &[7, 0, 0, 0]].concat();
+        assert_eq!(encode(std::slice::from_ref(&decided)), envelope(&entry));
+        assert_eq!(feed([&envelope(&entry)[..]]), (vec![decided], None));
     }
 }

@@ -73,7 +73,7 @@ fn every_request_and_answer_is_read_back() {
             fence: Hlc(2),
             watermark: Hlc(1),
         };
-        let held = Some(HeldProposal { dot: dot(9), origin: Some(origin()) });
+        let held = Some(HeldProposal { dot: dot(9), origin: origin() });
         let records = vec![("k".into(), "record".into())];
         KeysReport { stamp, held, decided: Some(dot(5)), records, covered: 1, fate }
     };
@@ -81,7 +81,7 @@ fn every_request_and_answer_is_read_back() {
         ask(Purpose::Read),
         ask(Purpose::Prepare { ballot: 256 }),
         ask(Purpose::Settle { ballot: 512 }),
-        ask(Purpose::Fetch { origin: Some(origin()) }),
+        ask(Purpose::Fetch { origin: origin() }),
         request(BatchRequest::Accept(batch(&[9, 9], BATCH_KEYS))),
         request(BatchRequest::Commit { origin: origin(), dot: dot(9), batch: None }),
         request(BatchRequest::Commit { origin: origin(), dot: dot(9), batch: Some(batch(&[9], 0)) }),
@@ -89,7 +89,7 @@ fn every_request_and_answer_is_read_back() {
         request(BatchRequest::Reserve { is_active: true, extended: vec![OpId(5)] }),
         ask(Purpose::PrepareNext { ballot: 256, predecessor: origin() }),
         ask(Purpose::ReadBefore { undecided: origin() }),
-        request(BatchRequest::Decided(origin())),
+        request(BatchRequest::Decided { origin: origin(), is_last: true }),
         request(BatchRequest::Offer {
             question: Some(question(Purpose::Read)),
             batch: CompressedBatch { outline: successor_of(6), deltas: vec![0] },

@@ -225,7 +225,7 @@ impl PageServer {
         {
             self.ahead.begin(transfer(slot, to, FetchScope::All), bytes, last, page_limit(slot, to, cx), cx);
         }
-        // The requester has lost its votes. So it must not become the only owner with the writes of a batch (rule R44).
+        // The requester has lost its votes. So it must not become the only owner with the writes of a batch (rule R36).
         cx.answer(to, slot, cx.acceptor().entered_lsn(), Body::Exchange(answer));
         true
     }

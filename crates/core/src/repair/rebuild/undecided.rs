@@ -1,4 +1,4 @@
-//! Decides when a complete copy may be sent although this server holds proposals in the slot (rules R33 and R44).
+//! Decides when a complete copy may be sent although this server holds proposals in the slot (rules R33 and R36).
 //!
 //! Such a proposal may be decided and answered, with the write in no record but the one that the requester has lost. So each page waits for
 //! the proposals that were open when the first page was requested. Later proposals do not count: the requester has not voted on them.

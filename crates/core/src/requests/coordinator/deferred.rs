@@ -13,12 +13,11 @@ use super::{
     forward::{forward_target, may_forward},
     operation::Origin,
     remaining_ms,
-    roles::needs_proposer,
     stand_in::{StandIns, coordinates_as_stand_in},
 };
 use crate::{
     base::ids::MemberNumber,
-    limits::{AWAIT_MS, STARTING_MS, STARTING_PROPOSER_MS},
+    limits::{AWAIT_MS, STARTING_MS},
     local::replica::Context,
     protocol::request::{Op, Rejected, Request},
     protocol::task::Members,
@@ -174,12 +173,6 @@ impl DeferredRequests {
         // Stand-ins replace owners that are down, not owners that this process has not met yet.
         let unmet = |owner: &&MemberNumber| **owner != cx.config.me && !cx.liveness.was_met(**owner);
         let starting = self.is_starting(cx.now) && owners.iter().any(|owner| unmet(&owner));
-        // An owner without a link to this server may still propose for the key. That owner would miss this server's proposals, which it
-        // needs to learn whether its own proposals took effect (rule R39).
-        let awaits_owner = starting && self.is_younger(STARTING_PROPOSER_MS, cx.now);
-        if awaits_owner && needs_proposer(request, slot, cx) {
-            return Some(no_quorum(required, live.min(required.saturating_sub(1))));
-        }
         let is_owner = owners.contains(&cx.config.me) && !cx.withholds(slot);
         let alive = match is_owner || coordinates_as_stand_in(level, slot, cx) && !starting {
             true if starting && !level.need.is_by_dc() => live,

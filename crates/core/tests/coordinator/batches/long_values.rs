@@ -4,7 +4,7 @@ use super::scene::{A, ALL, B, BatchScene, C};
 use crate::cluster::Sent;
 use clockwise_core::{
     bug::Bug,
-    protocol::message::{Body, Vote},
+    protocol::message::{BatchAnswer, Body},
     protocol::request::{Basis, Detail, Level, Op, Outcome, Request, Ticket},
     records::version::{Payload, Token},
 };
@@ -15,11 +15,11 @@ const VALUE_BYTES: usize = 4 << 20;
 fn has_value(body: &Body) -> bool {
     match body {
         Body::Attached { write, .. } => write.len() >= VALUE_BYTES,
-        Body::Accept { write, .. } | Body::Write { write, .. } => write.payload != Payload::Delete,
-        Body::Vote { vote: Vote::Promised { record, accepted }, .. } => {
-            record.record.len() >= VALUE_BYTES
-                || accepted.as_ref().is_some_and(|it| it.payload != Payload::Delete)
+        Body::Batch { request, .. } => request.batch().is_some_and(|it| it.writes[0].payload != Payload::Delete),
+        Body::BatchAck { answer, .. } => {
+            matches!(&**answer, BatchAnswer::Report(it) if it.records.iter().any(|(_, record)| record.len() >= VALUE_BYTES))
         }
+        Body::Repair { records, .. } => records.iter().any(|it| it.record.len() >= VALUE_BYTES),
         _ => false,
     }
 }

@@ -48,18 +48,14 @@ fn a_get_waits_for_a_held_batch() {
 
 #[test]
 fn a_change_of_one_key_does_not_adopt_its_part_of_a_batch() {
-    let values = |bug| {
-        let mut scene = BatchScene::new(3, bug);
-        scene.leave_open(A, "1XY");
-        scene.begin(C, "2X");
-        for _ in 0..5 {
-            scene.talk(&[A, C], &[Step::Settle]);
-            scene.tick(&[C]);
-        }
-        scene.end()
-    };
-    assert!(["12,1", "2,"].contains(&&values(Bug::None)[..]));
-    assert_eq!(values(Bug::PartAdopted), "12,");
+    let mut scene = BatchScene::new(3, Bug::None);
+    scene.leave_open(A, "1XY");
+    scene.begin(C, "2X");
+    for _ in 0..5 {
+        scene.talk(&[A, C], &[Step::Settle]);
+        scene.tick(&[C]);
+    }
+    assert!(["12,1", "2,"].contains(&&scene.end()[..]));
 }
 
 /// The batch has read x before the `SET`. After a read of the new x and the old y it must not write y.

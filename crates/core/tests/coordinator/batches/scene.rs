@@ -40,12 +40,13 @@ fn step_of(body: &Body) -> Step {
     match body {
         Body::Batch { request, .. } => match &**request {
             BatchRequest::Ask(question) if matches!(question.purpose, Purpose::Settle { .. }) => Step::Settle,
+            BatchRequest::Ask(question) if matches!(question.purpose, Purpose::Prepare { .. }) => Step::Prepare,
             BatchRequest::Ask(_) | BatchRequest::Check(_) | BatchRequest::Reserve { .. } => Step::Other,
             BatchRequest::Accept(_) | BatchRequest::Offer { .. } => Step::Accept,
-            BatchRequest::Commit { .. } | BatchRequest::Decided(_) => Step::Commit,
+            BatchRequest::Commit { .. } | BatchRequest::Decided { .. } => Step::Commit,
             BatchRequest::Release { .. } => Step::Release,
         },
-        Body::Prepare { .. } => Step::Prepare,
+        Body::Attached { .. } => Step::Accept,
         Body::BatchAck { .. } => Step::Answer,
         _ => Step::Other,
     }

@@ -25,51 +25,37 @@ fn a_change_sees_a_write_that_was_complete_when_it_arrived() {
 }
 
 #[test]
-#[ignore = "long: several seconds of CPU"]
-fn gate_full_tables_slow_changes_down_and_fail_none() {
-    let failures = |bug| {
-        let mut cluster = Cluster::new(3, 3, bug);
-        cluster.shrink(Capacity { promises: 16, proposals: 4, prepared_keys: 2, ..Capacity::default() }, bug);
-        cluster.pass(100);
-        let count = |key: u32| cluster.begin(key % 3 + 1, &format!("key-{key}"), change("+1"), Level::SLOPPY);
-        let tickets: Vec<Ticket> = (0..60).map(count).collect();
-        tickets.into_iter().filter(|ticket| end(&mut cluster, *ticket) != "1").count()
-    };
-    assert_eq!(failures(Bug::None), 0);
-    assert!(failures(Bug::AllPromisesForgotten) > 0);
+fn full_tables_slow_changes_down_and_fail_none() {
+    let mut cluster = Cluster::new(3, 3, Bug::None);
+    cluster.shrink(Capacity { promises: 16, proposals: 4, ..Capacity::default() }, Bug::None);
+    cluster.pass(100);
+    let count = |key: u32| cluster.begin(key % 3 + 1, &format!("key-{key}"), change("+1"), Level::SLOPPY);
+    let tickets: Vec<Ticket> = (0..60).map(count).collect();
+    assert_eq!(Vec::from_iter(tickets.into_iter().map(|ticket| end(&mut cluster, ticket))), ["1"; 60]);
 }
 
 #[test]
 fn a_proposal_that_was_never_sent_leaves_no_doubt() {
-    let scene = |bug| {
-        let (mut cluster, [first, ..], _) = start(3, bug);
-        let ticket = begin(&mut cluster, first, change("+1"));
-        for (_, to, message) in settle_without(&mut cluster, is_proposal) {
-            cluster.with(first, |shard, now, store, out| shard.on_send_failed(to, &message, now, store, out));
-        }
-        end(&mut cluster, ticket)
-    };
-    assert_eq!([Bug::None, Bug::RefusalLeavesDoubt].map(scene), ["1", "Unknown"]);
+    let (mut cluster, [first, ..], _) = start(3, Bug::None);
+    let ticket = begin(&mut cluster, first, change("+1"));
+    for (_, to, message) in settle_without(&mut cluster, is_proposal) {
+        cluster.with(first, |shard, now, store, out| shard.on_send_failed(to, &message, now, store, out));
+    }
+    assert_eq!(end(&mut cluster, ticket), "1");
 }
 
 #[test]
-fn a_change_that_another_proposer_has_adopted_counts_once_and_gets_its_answer() {
-    let scene = |bug| {
-        let (mut cluster, [first, second, _], _) = start(3, bug);
-        // At this level the proposal is not attached, so its proposer accepts it first.
-        let ticket = cluster.begin(first, "k", change("+1"), level(3, false));
-        let proposals = settle_without(&mut cluster, is_proposal);
-        // The second owner has the key decided for a read, and counts on from there.
-        cluster.with(second, |shard, _, _, _| {
-            shard.on_verdict(MemberNumber(first), clockwise_core::membership::gossip::Verdict::Down)
-        });
-        let counts = [(); 3].map(|()| run(&mut cluster, second, change("+10")));
-        assert_eq!(counts, ["11", "21", "31"]);
-        cluster.queue.extend(proposals);
-        (end(&mut cluster, ticket), value(&mut cluster, first).unwrap())
-    };
-    assert_eq!(scene(Bug::None), ("1".to_owned(), "31".to_owned()));
-    assert_eq!(scene(Bug::AdoptionNotNoticed), ("32".to_owned(), "32".to_owned()));
+fn a_change_that_another_proposer_has_settled_counts_once_and_gets_its_answer() {
+    let (mut cluster, [first, second, _], _) = start(3, Bug::None);
+    let ticket = begin(&mut cluster, first, change("+1"));
+    let votes = settle_without(&mut cluster, is_acceptance);
+    cluster.with(second, |shard, _, _, _| {
+        shard.on_verdict(MemberNumber(first), clockwise_core::membership::gossip::Verdict::Down)
+    });
+    let counts = [(); 3].map(|()| run(&mut cluster, second, change("+10")));
+    assert_eq!(counts, ["11", "21", "31"]);
+    cluster.queue.extend(votes);
+    assert_eq!([end(&mut cluster, ticket), value(&mut cluster, first).unwrap()], ["1", "31"]);
 }
 
 #[test]

@@ -86,7 +86,7 @@ impl Acceptor {
     }
 
     /// When this server accepted the newest proposal of a slot whose decision may be missing from all records. Those are the proposals
-    /// that may be from an earlier layout, and those that may have been answered early by the time `answered_ms` (rule R44).
+    /// that may be from an earlier layout, and those that may have been answered early by the time `answered_ms` (rule R36).
     /// Both times are monotonic milliseconds.
     pub(crate) fn newest_uncommitted(&self, slot: Slot, answered_ms: Option<u64>) -> Option<u64> {
         // A later proposal that adopts an answered one has replaced it here.

@@ -261,7 +261,7 @@ fn search(list: &[Accepted], key: &[u8]) -> Result<usize, usize> {
 mod tests {
     use super::*;
     use crate::{
-        base::ids::{Actor, Dot, Epoch},
+        base::ids::{Actor, Dot, Epoch, MemberNumber},
         records::version::{DotSet, Kind, Payload},
         time::hlc::Hlc,
     };
@@ -280,7 +280,8 @@ mod tests {
             epoch: Epoch(1),
             retries: None,
         };
-        Accepted::new(Arc::new(write), [0; 17], Lsn(lsn), 0)
+        let origin = BatchId { dot: write.dot, proposer: MemberNumber(1) };
+        Accepted::new(Arc::new(write), origin, [0; 17], Lsn(lsn), 0)
     }
 
     #[test]
@@ -294,7 +295,8 @@ mod tests {
                 table.insert(slot, accepted(key, step));
                 map.insert((slot, key), step);
             } else {
-                assert_eq!(table.remove(slot, &[key]).map(|it| it.lsn.0), map.remove(&(slot, key)));
+                table.remove_where(slot, |it| it.write.key[0] == key);
+                map.remove(&(slot, key));
             }
             assert_eq!((table.len(), table.iter().count()), (map.len(), map.len()));
             assert_eq!(table.of_slot(slot).len(), map.range((slot, 0)..=(slot, 9)).count());
