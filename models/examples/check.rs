@@ -3,12 +3,12 @@
 use std::process::ExitCode;
 use std::time::Instant;
 
-use clockwise_models::catalog::{long_scopes, random_batches, random_chains, small_scopes};
+use clockwise_models::catalog::{long_scopes, random_batches, random_chains, random_one_key, small_scopes};
 use clockwise_models::scope::Scope;
 use clockwise_models::search::{Coverage, explore, walk};
 use clockwise_models::{lease, offer};
 
-const USAGE: &str = "usage: check scopes [PART_OF_NAME] | check walks batches|chains COUNT FIRST_SEED | check leases|offers [PART_OF_NAME]";
+const USAGE: &str = "usage: check scopes [PART_OF_NAME] | check walks batches|chains|one-key COUNT FIRST_SEED | check leases|offers [PART_OF_NAME]";
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
@@ -17,6 +17,7 @@ fn main() -> ExitCode {
         ["scopes", filter] => scopes(filter),
         ["walks", "batches", count, seed] => walks(random_batches, count, seed),
         ["walks", "chains", count, seed] => walks(random_chains, count, seed),
+        ["walks", "one-key", count, seed] => walks(random_one_key, count, seed),
         ["leases"] => leases(""),
         ["leases", filter] => leases(filter),
         ["offers"] => offers(""),

@@ -3,24 +3,34 @@
 /// A deviation from the protocol.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Bug {
-    /// R43: the proposer gives itself no promise.
+    /// R57: the proposer gives itself no promise.
     AttachedWithoutPromise,
-    /// R43, R57: records are not compared.
+    /// R57: records are not compared.
     AttachedDigestIgnored,
-    /// R43, R57: a held proposal is overlooked.
+    /// R57: a held proposal is overlooked.
     AttachedOverProposal,
-    /// R43, R57: the proposer votes before anybody has checked.
+    /// R57: the proposer votes before anybody has checked.
     ProposerVotesFirst,
-    /// R43: a change runs again while an owner may hold it. All operations are tries of one command.
+    /// R57: a change runs again while an owner may hold it. All operations are tries of one command.
     AttachedForgotten,
+    /// R37: a promise counts although the owner has another last decision.
+    OtherDecisionTolerated,
+    /// R37: a run on records that differ proposes nothing if the value stays.
+    JoinedRecordNotWritten,
+    /// R37: a request that has arrived after the prepare runs on the promises.
+    LateChangesAnswered,
+    /// R122: the promises for a settler carry no records.
+    BaseNotReported,
+    /// R122: a batch of one key is proposed again although a majority may lack its base.
+    BaseNotSpread,
+    /// R122: a batch of several keys is attached over records that are not durable.
+    SeveralKeysAttachedUnsynced,
     /// R49: keys that are only read are left out.
     ReadKeysFree,
     /// R50: a batch is built on records that differ.
     BaseNotAgreed,
     /// R50: a reported proposal is overlooked.
     OpenProposalIgnored,
-    /// R50: a change of one key adopts its part of a batch.
-    PartAdopted,
     /// R51: plain writes are not sealed.
     NoSeal,
     /// R51: the check demands real-time order across keys beside plain writes, which is not promised.
@@ -77,9 +87,9 @@ pub enum Bug {
     ChainCountsAsSettled,
     /// R73: an attached batch goes on in a new epoch.
     VotesOutliveEpoch,
-    /// R44: the source of a rebuild does not wait for commits.
+    /// R36: the source of a rebuild does not wait for commits.
     RebuildIgnoresProposals,
-    /// R44, R73: the source of a rebuild sends a batch that it has entered only in memory.
+    /// R36, R73: the source of a rebuild sends a batch that it has entered only in memory.
     RebuildFromUnsyncedRecords,
     /// R74: the proposer votes after a check although it does not hold the predecessor.
     EarlyVoteWithoutPredecessor,

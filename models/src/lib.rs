@@ -1,4 +1,4 @@
-//! A model checker for attached proposals (R43), batches (R49 to R55, R57) and chains (R73, R74, R80).
+//! A model checker for batches (R49 to R55, R57), those of one key (R37, R122), and chains (R73, R74, R80).
 //!
 //! A [`scope::Scope`] names a few operations and faults. A [`search`] interleaves their [`step::Step`]s, and
 //! checks in each state that every majority can finish alone, with a strictly serializable result.

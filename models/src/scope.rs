@@ -19,7 +19,7 @@ pub const C: usize = 2;
 pub enum Route {
     /// Any server asks a majority first.
     Asked,
-    /// This owner attaches the proposal to its prepare (R43, R57).
+    /// This owner attaches the proposal to its prepare (R57).
     Attached(usize),
     /// This owner attaches a batch that names its last decided one as predecessor (R73).
     Chained(usize),

@@ -66,7 +66,7 @@ impl Hash for Record {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct Proposal {
     pub number: Number,
-    /// The first number of a batch; [`NONE`] for a proposal of one key.
+    /// The first number of the batch.
     pub origin: Number,
     pub predecessor: Number,
     pub keys: Set,
@@ -83,8 +83,8 @@ pub struct Proposal {
 }
 
 impl Proposal {
-    pub fn is_batch(&self) -> bool {
-        self.origin != NONE
+    pub fn has_one_key(&self) -> bool {
+        self.keys.len() == 1
     }
 }
 
@@ -172,6 +172,10 @@ pub struct Reports {
     pub count: u8,
     pub joined: Records,
     pub differ: bool,
+    /// For one key: the lowest of the owners' last decisions.
+    pub lowest_decided: Number,
+    /// For one key: the join of the records of the owners that hold a proposal.
+    pub of_holders: Record,
     pub highest: Number,
 }
 
@@ -186,7 +190,7 @@ pub struct Run {
     pub reports: Reports,
     /// The proposal that it settles, or the undecided batch that a read ignores.
     pub subject: Number,
-    /// Some owner is known to have accepted its attached batch, or its subject.
+    /// Some owner is known to have accepted its attached batch.
     pub checked: bool,
 }
 

@@ -23,6 +23,8 @@ pub enum Step {
     Commit(Number, usize),
     /// `(proposal, owner, key)`: one decided write arrives.
     Enter(Number, usize, usize),
+    /// `(batch, owner)`: an owner enters a decided batch of one key and drops it, without a sync (R122).
+    ShortCommit(Number, usize),
     /// `(batch, owner)`: a release arrives.
     Release(Number, usize),
     /// `(run, owner)`: a plain write arrives.

@@ -1,7 +1,7 @@
 //! Scopes whose states can all be visited.
 
 use crate::operation::Operation::{
-    self, Both, Change, Create, Derive, Get, Move, PlainDelete, PlainSet, Read, Settle, Split, Sweep,
+    self, Both, Change, Create, Derive, Get, Move, PlainDelete, PlainSet, Read, Settle, Split, Sweep, Take,
 };
 use crate::operation::{W, X, Y, Z};
 use crate::scope::Feature::{Crashes, EarlyChecks, InOrder, LayoutChange, LostDisk, SingleWrites};
@@ -11,6 +11,12 @@ use crate::scope::{A, B, C, Scope};
 /// A chain of two batches with one key in common, which the second deletes, and further operations.
 fn chain(others: &[(Operation, Route)]) -> Scope {
     Scope::chains(&[&[(Both(X, Y), Attached(A)), (Move(Y, Z), Chained(A))], others].concat())
+}
+
+/// Two batches of one key at one proposer, and further operations. Writes are volatile, and owners crash.
+fn twice(others: &[(Operation, Route)]) -> Scope {
+    Scope::chains(&[&[(Change(X), Attached(A)), (Take(X), Attached(A))], others].concat())
+        .with(&[Crashes, InOrder])
 }
 
 /// The scopes of the tests, by name.
@@ -58,6 +64,14 @@ fn chains() -> Vec<(&'static str, Scope)> {
 
 fn one_key() -> Vec<(&'static str, Scope)> {
     vec![
+        ("one key, early checks", twice(&[]).with(&[EarlyChecks])),
+        ("one key, settle", twice(&[(Settle, Asked)])),
+        ("one key, GET", twice(&[(Get(X), Asked)])),
+        ("one key, plain SET", twice(&[(PlainSet(X), Asked)])),
+        ("one key, GC", twice(&[]).with_gc_after(2)),
+        ("one key, lost disk", twice(&[]).with(&[LostDisk])),
+        ("one key, layout change", twice(&[]).with(&[LayoutChange])),
+        ("one key, then two keys", twice(&[(Derive(X, Y), Attached(A))])),
         (
             "attached, three proposers",
             Scope::batches(&[(Change(X), Attached(A)), (Change(X), Attached(B)), (Change(X), Attached(C))]),

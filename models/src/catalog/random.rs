@@ -68,7 +68,35 @@ pub fn random_chains(seed: u64) -> Scope {
             _ => (random.pick(&[batch, batch, Change(a), Take(a)]), route),
         });
     }
-    let mut scope = Scope::chains(&operations).with(&[Crashes]);
+    with_faults(&operations, plain, random)
+}
+
+/// Two changes of one key at one proposer, then settlers, rivals and reads, with a mix of all faults.
+pub fn random_one_key(seed: u64) -> Scope {
+    let random = &mut Random(hash(seed));
+    let plain = random.one_in(3);
+    let mut operations = vec![(Change(X), Attached(A))];
+    while operations.len() < OPERATIONS_MAX {
+        let change = random.pick(&[Change(X), Change(X), Take(X), Create(X), Derive(X, Y), Both(X, Y)]);
+        let route = random.pick(&[Asked, Attached(A), Attached(B), Attached(C), Chained(A)]);
+        operations.push(match random.below(8) {
+            _ if operations.len() == 1 => {
+                (change, random.pick(&[Attached(A), Attached(A), Chained(A), Asked]))
+            }
+            0..3 => (Settle, Asked),
+            3 => (Get(X), Asked),
+            4 if plain && !is_written_plainly(&operations, X) => {
+                (random.pick(&[PlainDelete(X), PlainSet(X)]), Asked)
+            }
+            4 => random.pick(&[(Read(X, X), Beside(A)), (Read(X, Y), Asked)]),
+            _ => (change, route),
+        });
+    }
+    with_faults(&operations, plain, random)
+}
+
+fn with_faults(operations: &[(Operation, Route)], plain: bool, random: &mut Random) -> Scope {
+    let mut scope = Scope::chains(operations).with(&[Crashes]);
     for (feature, rarity) in [(EarlyChecks, 2), (SingleWrites, 2), (LayoutChange, 4), (LostDisk, 4)] {
         scope.features.extend(random.one_in(rarity).then_some(feature));
     }

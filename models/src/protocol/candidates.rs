@@ -56,7 +56,7 @@ impl State {
             steps.push(Step::Offer(number, at));
         } else if !holds && !proposal.expired && self.is_timely(proposal, at) {
             steps.push(Step::Offer(number, at));
-            let early = scope.has(Feature::EarlyChecks) && is_attached(number) && proposal.is_batch();
+            let early = scope.has(Feature::EarlyChecks) && is_attached(number);
             steps.extend((early && !proposes).then_some(Step::Check(number, at)));
         }
         if proposes && self.awaits_votes(number) && self.majority(scope, |owner| owner.voted.contains(run)) {
@@ -72,9 +72,10 @@ impl State {
         if lacking().next().is_some() || keeps(proposal.predecessor) {
             steps.push(Step::Commit(number, at));
         }
-        if scope.has(Feature::SingleWrites) && proposal.is_batch() && number > owner.fence {
+        if scope.has(Feature::SingleWrites) && !proposal.has_one_key() && number > owner.fence {
             steps.extend(lacking().map(|key| Step::Enter(number, at, key)));
         }
+        steps.extend((holds && proposal.has_one_key()).then_some(Step::ShortCommit(number, at)));
         steps.extend((proposal.released && keeps(proposal.origin)).then_some(Step::Release(number, at)));
     }
 

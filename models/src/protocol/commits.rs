@@ -8,12 +8,12 @@ use crate::set::Set;
 use crate::state::{Owner, Proposal, Record, Records, Stage, State};
 
 impl State {
-    /// Joins a write with a record in memory. That ends a proposal of one key (R33), but no batch (R52).
+    /// Joins a write with a record in memory. That ends no batch (R52).
     pub(super) fn enter(&mut self, scope: &Scope, at: usize, key: usize, write: Record) {
         let store = &mut self.owners[at].memory;
         store.records[key] = store.records[key].join(write);
         let held = &self.proposals[usize::from(store.held[key])];
-        if (!held.is_batch() || scope.breaks(Bug::DroppedWhenEntered)) && store.has_entered(held) {
+        if scope.breaks(Bug::DroppedWhenEntered) && store.has_entered(held) {
             store.forget(held.number);
         }
     }
@@ -34,6 +34,13 @@ impl State {
         require(proposal.number > owner.fence || owner.memory.kept().any(|kept| kept == proposal.number))?;
         self.release_predecessor(scope, proposal, at);
         self.enter_all(scope, at, proposal.written, &proposal.writes);
+        Some(())
+    }
+
+    /// R122: a decided batch of one key needs no release. An owner that holds it under another number keeps that.
+    pub(super) fn commit_short(&mut self, scope: &Scope, batch: &Proposal, at: usize) -> Option<()> {
+        self.commit(scope, batch, at)?;
+        self.owners[at].memory.forget(batch.number);
         Some(())
     }
 
@@ -69,7 +76,7 @@ impl State {
                 let store = if scope.breaks(Bug::ReleasedBeforeSync) { &owner.memory } else { &owner.disk };
                 !owner.rebuilds && store.records[key].decided >= batch.number
             };
-            if batch.is_batch() && batch.decided && !batch.released {
+            if batch.decided && !batch.released {
                 self.proposals[index].released =
                     batch.written.iter().all(|key| self.majority(scope, |owner| acknowledges(owner, key)));
             }

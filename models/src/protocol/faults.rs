@@ -63,7 +63,7 @@ impl State {
         self.owners[at].rebuilds = true;
     }
 
-    /// R9, R44: a source sends its records when they have all that it holds, on disk. All sources must send.
+    /// R9, R36: a source sends its records when they have all that it holds, on disk. All sources must send.
     pub(super) fn send_copy(&mut self, scope: &Scope, source: usize) -> Option<()> {
         let at = self.owners.iter().position(|owner| owner.rebuilds)?;
         let sender = self.owners[source];

@@ -4,7 +4,7 @@ use super::require;
 use crate::bug::Bug;
 use crate::operation::{KEYS, MISSING};
 use crate::scope::Scope;
-use crate::state::{NONE, Record, Stage, State};
+use crate::state::{NONE, Record, Reports, Run, Stage, State};
 use crate::step::Number;
 
 impl State {
@@ -31,12 +31,8 @@ impl State {
         self.watermark = scope.gc_instant;
         // R31: records that were reported under the old watermark are not joined with later ones.
         for run in 0..self.runs.len() {
-            let joins = match self.runs[run].stage {
-                Stage::Asks | Stage::Fetches => self.runs[run].reports.count > 0,
-                Stage::Attached => self.runs[run].keys.len() == 1,
-                _ => false,
-            };
-            if joins {
+            let Run { stage, reports, .. } = self.runs[run];
+            if matches!(stage, Stage::Asks | Stage::Fetches) && reports != Reports::default() {
                 self.stop(run);
             }
         }

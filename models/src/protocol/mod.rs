@@ -36,6 +36,7 @@ impl State {
             Step::Decide(number, at) => next.decide_in_chain(scope, self.proposal(number), at),
             Step::Commit(number, at) => next.commit(scope, self.proposal(number), at)?,
             Step::Enter(number, at, key) => next.enter(scope, at, key, self.proposal(number).writes[key]),
+            Step::ShortCommit(number, at) => next.commit_short(scope, self.proposal(number), at)?,
             Step::Release(number, at) => next.release(scope, self.proposal(number), at)?,
             Step::Plain(run, at) => next.write_plainly(scope, run, at),
             Step::Sync(at) => next.owners[at].sync(),

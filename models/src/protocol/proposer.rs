@@ -3,7 +3,7 @@
 use super::require;
 use crate::bug::Bug;
 use crate::operation::{Operation, Values, X, Y};
-use crate::scope::{A, Feature, Route, Scope};
+use crate::scope::{A, Route, Scope};
 use crate::set::Set;
 use crate::state::{NONE, Proposal, Records, Run, Stage, State, ballot, run_of};
 use crate::step::Number;
@@ -33,13 +33,17 @@ impl State {
         attached.map(|run| self.proposal(ballot(run)).origin).max().unwrap_or(NONE)
     }
 
+    fn answered_runs(&self) -> Set {
+        (0..self.runs.len()).filter(|&run| self.runs[run].stage == Stage::Answered).collect()
+    }
+
     pub(super) fn begin(&mut self, scope: &Scope, run: usize) -> Option<()> {
         let (operation, route) = scope.operations[run];
         if scope.breaks(Bug::AttachedForgotten) && run > 0 {
             require(self.runs[0].stage == Stage::Attached)?;
             self.stop(0);
         }
-        let after = (0..self.runs.len()).filter(|&other| self.runs[other].stage == Stage::Answered).collect();
+        let after = self.answered_runs();
         let stage = if operation.is_plain() { Stage::Writes } else { Stage::Asks };
         self.runs[run] = Run { stage, after, keys: operation.keys(), ..Run::default() };
         if operation == Operation::Sweep && scope.breaks(Bug::SweepAlone) {
@@ -58,7 +62,7 @@ impl State {
         }
     }
 
-    /// R43, R57, R73: the proposer promises to itself, and computes a proposal from its own records.
+    /// R57, R73: the proposer promises to itself, and computes a proposal from its own records.
     fn attach(&mut self, scope: &Scope, run: usize, at: usize, predecessor: Number) -> Option<()> {
         let keys = self.runs[run].keys;
         if !scope.breaks(Bug::AttachedWithoutPromise) {
@@ -73,10 +77,9 @@ impl State {
             self.await_sync(at, keys, |_| false);
             return require(predecessor == NONE);
         }
-        if proposal.is_batch() && scope.has(Feature::Chains) {
+        // R122: the base of a batch of one key need not be durable here.
+        if keys.len() > 1 && !scope.breaks(Bug::SeveralKeysAttachedUnsynced) {
             self.await_sync_for_check(at, keys, predecessor);
-        } else {
-            self.await_sync(at, keys, |_| false);
         }
         self.proposals[usize::from(proposal.number)] = Proposal { assumed, predecessor, ..proposal };
         self.runs[run] = Run { stage: Stage::Attached, answer, ..self.runs[run] };
@@ -89,9 +92,8 @@ impl State {
         let run = run_of(number);
         let (mut values, keys) = (base.map(|record| record.value), self.runs[run].keys);
         let (answer, changed) = scope.operation(run).apply(scope.client(run), &mut values);
-        let origin = if keys.len() > 1 { number } else { NONE };
-        let mut proposal = Proposal { number, origin, keys, ..Proposal::default() };
-        let seals = proposal.is_batch() && !scope.breaks(Bug::NoSeal);
+        let mut proposal = Proposal { number, origin: number, keys, ..Proposal::default() };
+        let seals = keys.len() > 1 && !scope.breaks(Bug::NoSeal);
         for key in keys.iter() {
             if rewrite || changed.contains(key) || seals && base[key].after_plain && base[key].writer == NONE
             {
@@ -108,6 +110,9 @@ impl State {
     /// A majority has reported.
     pub(super) fn act_on_reports(&mut self, scope: &Scope, run: usize) {
         let operation = scope.operation(run);
+        if scope.breaks(Bug::LateChangesAnswered) && operation.has_ballot() {
+            self.runs[run].after = self.answered_runs();
+        }
         match operation {
             Operation::Get(key) => self.await_read_repair(run, key),
             Operation::Settle => self.continue_settle(scope, run),
@@ -126,22 +131,16 @@ impl State {
         }
     }
 
-    /// R50: a batch needs agreement. A change of one key adopts an open proposal, but no batch.
+    /// R50: a batch needs agreement. R37: for one key, the same last decision is enough, and the batch then always writes.
     fn build_on_reports(&self, scope: &Scope, run: usize) -> Option<(Proposal, Values)> {
         let Run { keys, reports, .. } = self.runs[run];
-        let (mut base, number) = (reports.joined, ballot(run) + 1);
-        if keys.len() > 1 {
-            require(reports.highest == NONE || scope.breaks(Bug::OpenProposalIgnored))?;
-            require(!reports.differ || scope.breaks(Bug::BaseNotAgreed))?;
-            return Some(self.compute(scope, number, &base, false));
-        }
-        let (key, highest) = (keys.first(), self.proposal(reports.highest));
-        require(!highest.is_batch() || scope.breaks(Bug::PartAdopted))?;
-        let open = highest.number > base[key].decided;
-        if open {
-            base[key] = base[key].join(highest.writes[key]);
-        }
-        Some(self.compute(scope, number, &base, open || reports.differ))
+        let same_decision = reports.lowest_decided == reports.joined[keys.first()].decided;
+        let tolerated =
+            reports.differ && keys.len() == 1 && (same_decision || scope.breaks(Bug::OtherDecisionTolerated));
+        require(reports.highest == NONE || scope.breaks(Bug::OpenProposalIgnored))?;
+        require(!reports.differ || tolerated || scope.breaks(Bug::BaseNotAgreed))?;
+        let rewrite = tolerated && !scope.breaks(Bug::JoinedRecordNotWritten);
+        Some(self.compute(scope, ballot(run) + 1, &reports.joined, rewrite))
     }
 
     pub(super) fn propose(&mut self, proposal: Proposal) {

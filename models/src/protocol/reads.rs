@@ -10,7 +10,7 @@ impl State {
     pub(super) fn get_waits(&self, scope: &Scope, at: usize, key: usize) -> bool {
         let store = &self.owners[at].memory;
         let held = self.proposal(store.held[key]);
-        let overlooked = held.is_batch() && scope.breaks(Bug::BatchNotAwaited);
+        let overlooked = scope.breaks(Bug::BatchNotAwaited);
         held.written.contains(key) && store.records[key].decided < held.number && !overlooked
     }
 
@@ -53,7 +53,7 @@ impl State {
             }
             _ => false,
         };
-        require(self.held_on(scope, at, keys).all(|held| held.is_batch() && is_ignored(held)))?;
+        require(self.held_on(scope, at, keys).all(is_ignored))?;
         let own_runs = self.owners.iter().find(|owner| owner.proposes.contains(run))?.proposes;
         self.await_sync(at, keys, |batch| {
             is_attached(batch.number) && own_runs.contains(run_of(batch.number))

@@ -36,7 +36,7 @@ impl State {
             let record = owner.memory.records[key];
             let writer = self.proposal(record.writer);
             record == owner.disk.records[key]
-                || writer.is_batch() && record == writer.writes[key] && exempt(writer)
+                || writer.number != NONE && record == writer.writes[key] && exempt(writer)
         };
         if !keys.iter().all(is_safe) {
             self.owners[at].sync();
@@ -50,6 +50,15 @@ impl State {
 
     /// Adds an owner's records and its highest held proposal.
     pub fn with_report(&self, scope: &Scope, mut reports: Reports, at: usize, keys: Set) -> Reports {
+        if keys.len() == 1 {
+            let record = self.owners[at].memory.records[keys.first()];
+            if reports.count == 0 || record.decided < reports.lowest_decided {
+                reports.lowest_decided = record.decided;
+            }
+            if self.held_on(scope, at, keys).next().is_some() {
+                reports.of_holders = reports.of_holders.join(record);
+            }
+        }
         for key in keys.iter() {
             let record = self.owners[at].memory.records[key];
             reports.differ |= reports.count > 0 && reports.joined[key] != record;

@@ -33,13 +33,12 @@ impl State {
             require(released || scope.breaks(Bug::ProposerSettlesEarly))?;
             self.stop(run_of(subject));
         }
-        let checked = self.owners[at].memory.holds(subject) || scope.breaks(Bug::UncheckedBatchAdopted);
-        self.runs[run] = Run { stage: Stage::Asks, keys, subject, checked, ..Run::default() };
+        self.runs[run] = Run { stage: Stage::Asks, keys, subject, ..Run::default() };
         self.owners[at].proposes.insert(run);
         Some(())
     }
 
-    /// The subject under a new number, unless it is overtaken. All proposals of one key count as one origin.
+    /// The subject under a new number, unless it is overtaken.
     pub fn reproposal(
         &self,
         scope: &Scope,
@@ -56,30 +55,53 @@ impl State {
                 || scope.breaks(Bug::ObsoleteBatchAdopted),
         )?;
         for key in written.iter() {
-            let write = if origin == NONE { reports.joined[key].join(writes[key]) } else { writes[key] };
-            writes[key] = write.followed_by(number, write.value);
+            writes[key] = writes[key].followed_by(number, writes[key].value);
         }
         Some(Proposal { number, origin, predecessor, keys, written, writes, ..Proposal::default() })
     }
 
+    fn proposer_of(&self, run: usize) -> Option<usize> {
+        self.owners.iter().position(|owner| owner.proposes.contains(run))
+    }
+
+    /// R122: whether the subject is the first proposal of a batch of one key, and an owner that has promised lacks the
+    /// settler's last decision. That owner would hold the batch without its base, and could not report the base.
+    fn may_lack_base(&self, scope: &Scope, run: usize) -> bool {
+        let Run { keys, subject, reports, .. } = self.runs[run];
+        let decided =
+            self.proposer_of(run).map_or(NONE, |at| self.owners[at].memory.records[keys.first()].decided);
+        keys.len() == 1
+            && self.proposal(subject).origin == subject
+            && decided > reports.lowest_decided.max(self.watermark)
+            && !scope.breaks(Bug::BaseNotSpread)
+    }
+
     /// A majority has answered the prepare or the fetch.
     pub(super) fn continue_settle(&mut self, scope: &Scope, run: usize) {
-        let Run { stage, keys, subject, reports, checked, .. } = self.runs[run];
+        let Run { stage, keys, subject, reports, .. } = self.runs[run];
         if stage == Stage::Asks {
-            // R57: the proposer's own batch may be one that nobody has checked.
-            if !checked && self.proposal(reports.highest).origin != subject {
+            // R54, R57: only a holder shows that the batch was checked, and that GC has not passed it.
+            let kept = self.proposer_of(run).into_iter().flat_map(|at| self.owners[at].memory.kept());
+            let origin = self.proposal(subject).origin;
+            let is_held = kept.chain([reports.highest]).any(|held| self.proposal(held).origin == origin);
+            if !is_held && !scope.breaks(Bug::UncheckedBatchAdopted) {
                 return self.stop(run);
             }
             if let Some(proposal) = self.reproposal(scope, subject, &reports, ballot(run) + 1) {
-                return self.propose(proposal);
+                // The settler's repairs, like its next try, are steps of their own.
+                return if self.may_lack_base(scope, run) { self.stop(run) } else { self.propose(proposal) };
             }
             if !matches!(scope.bug, Some(Bug::DroppedWithoutFetch | Bug::FetchFromPromises)) {
                 self.advance(run, Stage::Fetches);
                 self.runs[run] = Run { keys, subject, ..self.runs[run] };
+                // R122: the base of a later batch of one key may be at its holder only.
+                if !scope.breaks(Bug::BaseNotReported) {
+                    self.runs[run].reports.joined[keys.first()] = reports.of_holders;
+                }
                 return;
             }
         }
-        if let Some(at) = self.owners.iter().position(|owner| owner.proposes.contains(run)) {
+        if let Some(at) = self.proposer_of(run) {
             if !scope.breaks(Bug::DroppedWithoutFetch) {
                 self.enter_all(scope, at, keys, &reports.joined);
             }

@@ -23,20 +23,15 @@ impl State {
 
     /// R31, R52, R73: the conditions of every vote.
     pub fn may_accept(&self, scope: &Scope, proposal: &Proposal, at: usize) -> bool {
-        let store = &self.owners[at].memory;
-        let knows_plain = |key: usize| proposal.writes[key].after_plain || !store.records[key].after_plain;
         let gives_way = |held: &Proposal| {
             held.origin == proposal.origin
                 || is_attached(proposal.number) && held.number == proposal.predecessor
         };
-        let replaces =
-            matches!(scope.bug, Some(Bug::BatchReplaced | Bug::PartAdopted | Bug::AttachedOverProposal));
+        let replaces = matches!(scope.bug, Some(Bug::BatchReplaced | Bug::AttachedOverProposal));
         if self.repeats_chain(proposal, at) {
             return scope.breaks(Bug::ReproposalAccepted) && self.is_timely(proposal, at);
         }
-        self.is_timely(proposal, at)
-            && (proposal.is_batch() || proposal.keys.iter().all(knows_plain))
-            && (replaces || self.held_on(scope, at, proposal.keys).all(gives_way))
+        self.is_timely(proposal, at) && (replaces || self.held_on(scope, at, proposal.keys).all(gives_way))
     }
 
     /// Whether this is the owner's predecessor, or the successor of that, once more.
@@ -63,20 +58,18 @@ impl State {
         for key in proposal.keys.iter() {
             owner.memory.forget(owner.memory.held[key]);
             owner.memory.held[key] = proposal.number;
-            if proposal.is_batch() {
-                owner.promised[key] = ballot(run_of(proposal.number));
-            }
+            owner.promised[key] = ballot(run_of(proposal.number));
         }
         Some(())
     }
 
-    /// R43, R57, R73: another owner promises, enters the predecessor, and says whether it would confirm R50.
+    /// R57, R73: another owner promises, enters the predecessor, and says whether it would confirm R50.
     fn judge_attached(&mut self, scope: &Scope, proposal: &Proposal, at: usize) -> Option<bool> {
         self.promise(run_of(proposal.number), at, proposal.keys)?;
         let predecessor = *self.proposal(proposal.predecessor);
         if self.owners[at].memory.holds(predecessor.number) {
             self.commit(scope, &predecessor, at)?;
-        } else if predecessor.is_batch()
+        } else if predecessor.number != NONE
             && !predecessor.released
             && !scope.breaks(Bug::PredecessorNotRequired)
         {
@@ -91,7 +84,7 @@ impl State {
         )
     }
 
-    /// R43, R74: the proposer votes after a durable vote, or after a check if no predecessor is missing.
+    /// R57, R74: the proposer votes after a durable vote, or after a check if no predecessor is missing.
     fn proposer_may_vote(&self, scope: &Scope, proposal: &Proposal, at: usize) -> bool {
         let run = run_of(proposal.number);
         let check_suffices = proposal.predecessor == NONE
@@ -109,10 +102,6 @@ impl State {
             if is_attached(number) && self.owners[at].proposes.contains(run) {
                 require(self.awaits_votes(number) && self.proposer_may_vote(scope, proposal, at))?;
             } else if is_attached(number) && !self.judge_attached(scope, proposal, at)? {
-                // R43: for one key, a decline is a promise.
-                if self.awaits_votes(number) && !proposal.is_batch() {
-                    self.report(scope, run, at);
-                }
                 return Some(());
             }
             self.accept(scope, proposal, at)?;
@@ -142,7 +131,7 @@ impl State {
             return;
         }
         self.owners[at].voted.insert(run);
-        let decided_later = scope.has(Feature::Chains) && proposal.is_batch() && is_attached(number);
+        let decided_later = scope.has(Feature::Chains) && is_attached(number);
         if !decided_later && self.majority(scope, |owner| owner.voted.contains(run)) {
             self.decide(scope, number);
         }

@@ -1,4 +1,4 @@
-//! Broken rules of attached proposals and batches.
+//! Broken rules of batches.
 
 use clockwise_models::bug::Bug;
 use clockwise_models::operation::Operation::{
@@ -8,7 +8,7 @@ use clockwise_models::operation::{X, Y, Z};
 use clockwise_models::scope::Route::{Asked, Attached};
 use clockwise_models::scope::{A, B, C, Scope};
 use clockwise_models::search::explore;
-use clockwise_models::step::Step::{Ask, Begin, BeginSettle, Commit, Offer, Release};
+use clockwise_models::step::Step::{Ask, Begin, BeginSettle, Commit, Enter, Offer, Release};
 
 use crate::{assert_script_catches, assert_walk_catches, violating_walk};
 
@@ -50,7 +50,7 @@ fn proposer_votes_first() {
 
 #[test]
 fn attached_forgotten() {
-    let scope = Scope::batches(&[(Change(X), Attached(A)), (Change(X), Asked)]);
+    let scope = Scope::batches(&[(Change(X), Attached(A)), (Settle, Asked), (Change(X), Asked)]);
     assert_walk_catches(Bug::AttachedForgotten, scope);
 }
 
@@ -70,12 +70,6 @@ fn base_not_agreed() {
 fn open_proposal_ignored() {
     let scope = Scope::batches(&[(Both(X, Y), Attached(A)), (Read(X, Y), Asked)]);
     assert_walk_catches(Bug::OpenProposalIgnored, scope);
-}
-
-#[test]
-fn part_adopted() {
-    let scope = Scope::batches(&[(Both(X, Y), Attached(A)), (Change(X), Asked)]);
-    assert_walk_catches(Bug::PartAdopted, scope);
 }
 
 #[test]
@@ -157,7 +151,7 @@ fn fetch_from_promises() {
         scope,
         &[
             &[Begin(0), Ask(0, A), Ask(0, B), Ask(0, C), Offer(2, A), Offer(2, B), Offer(2, C)],
-            &[Begin(3), Ask(3, 3), Ask(3, 4), Begin(1), Ask(1, 3), Ask(1, 4)],
+            &[Begin(3), Ask(3, 3), Ask(3, 4), Enter(2, 3, X), Enter(2, 4, X), Begin(1), Ask(1, 3), Ask(1, 4)],
             &[BeginSettle(2, B, 2), Ask(2, 3)],
             &[Commit(2, A), Commit(2, C), Commit(2, 3), Release(2, A)],
             &[Ask(1, A), Offer(4, 4), Ask(2, 4), Ask(2, B), Ask(3, B)],

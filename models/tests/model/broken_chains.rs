@@ -9,7 +9,7 @@ use clockwise_models::scope::{A, B, C, Route, Scope};
 use clockwise_models::step::Step;
 use clockwise_models::step::Step::{
     Ask, Begin, BeginSettle, Check, Collect, Commit, Crash, Decide, Enter, Fence, LoseDisk, Offer,
-    RaiseWatermark, Release, Replace, SendCopy, Sync,
+    RaiseWatermark, Release, Replace, SendCopy, ShortCommit, Sync,
 };
 
 use crate::assert_script_catches;
@@ -84,7 +84,7 @@ fn proposer_settles_early() {
 
 #[test]
 fn predecessor_keys_free() {
-    let scope = chain(&[(Change(X), Asked)]);
+    let scope = Scope::chains(&[(Derive(X, Y), Attached(A)), (Both(Y, Z), Chained(A)), (Change(X), Asked)]);
     assert_script_catches(
         Bug::PredecessorKeysFree,
         scope,
@@ -158,7 +158,7 @@ fn collected_under_predecessor() {
         &[
             DECIDED_BY_B_AND_C,
             &[Begin(2), Offer(5, B), Sync(A), Commit(1, C), Release(1, C)],
-            &[Begin(1), Offer(3, A), Offer(3, C), Commit(3, A), Commit(3, C)],
+            &[Begin(1), Offer(3, A), Offer(3, C), Decide(3, C), ShortCommit(3, A), ShortCommit(3, C)],
             GC_ROUND,
         ],
     );
@@ -186,7 +186,7 @@ fn entered_below_fence() {
             &[Begin(0), Offer(1, B), Offer(1, C)],
             &[BeginSettle(1, B, 1), Ask(1, B), Ask(1, C), Offer(4, B), Offer(4, C)],
             &[Commit(4, B), Commit(4, C), Sync(B), Sync(C), Release(4, B), Release(4, C)],
-            &[Begin(2), Offer(5, B), Offer(5, C), Commit(5, B), Commit(5, C)],
+            &[Begin(2), Offer(5, B), Offer(5, C), Decide(5, C), ShortCommit(5, B), ShortCommit(5, C)],
             GC_ROUND,
             &[Decide(1, A)],
         ],
@@ -279,7 +279,7 @@ fn check_counts_as_vote() {
     );
 }
 
-/// A's vote overtakes a change of one key that B has confirmed and then lost.
+/// B confirms a change of one key, loses it, and then accepts the batch that overtakes it.
 #[test]
 fn checked_over_unsynced_records() {
     let scope = Scope::chains(&[(Change(X), Attached(A)), (Derive(X, Y), Attached(A)), (Settle, Asked)])
@@ -288,9 +288,9 @@ fn checked_over_unsynced_records() {
         Bug::CheckedOverUnsyncedRecords,
         scope,
         &[
-            &[Begin(0), Offer(1, C), Offer(1, A), Commit(1, A), Commit(1, B)],
+            &[Begin(0), Offer(1, C), Offer(1, A), Decide(1, A), ShortCommit(1, A), Commit(1, B)],
             &[Begin(1), Check(3, B), Offer(3, A), Crash(B)],
-            &[BeginSettle(2, C, 1), Ask(2, A), Ask(2, C), Ask(2, B), Ask(2, C)],
+            &[BeginSettle(2, A, 3), Ask(2, A), Ask(2, B), Offer(6, B)],
         ],
     );
 }

@@ -1,7 +1,7 @@
 //! The protocol as it is specified has no violation.
 
-use clockwise_models::catalog::{random_batches, random_chains, small_scopes};
-use clockwise_models::scope::{Feature, Scope};
+use clockwise_models::catalog::{random_batches, random_chains, random_one_key, small_scopes};
+use clockwise_models::scope::{Route, Scope};
 use clockwise_models::search::{Coverage, explore, walk};
 
 #[test]
@@ -9,7 +9,8 @@ fn all_states_of_the_small_scopes() {
     for (name, scope) in small_scopes() {
         let coverage = explore(&scope).unwrap_or_else(|found| panic!("{name}: {found}"));
         assert!(coverage.all_answered > 0, "{name}");
-        assert_eq!(coverage.with_predecessor > 0, scope.features.contains(&Feature::Chains), "{name}");
+        let is_chain = scope.operations.iter().any(|(_, route)| matches!(route, Route::Chained(_)));
+        assert_eq!(coverage.with_predecessor > 0, is_chain, "{name}");
         assert_eq!(coverage.with_watermark > 0, scope.gc_instant > 0, "{name}");
     }
 }
@@ -31,4 +32,10 @@ fn walks_with_batches() {
 fn walks_with_chains() {
     let coverage = walks(random_chains, 15_000);
     assert!(coverage.all_answered > 0 && coverage.with_predecessor > 0 && coverage.with_watermark > 0);
+}
+
+#[test]
+fn walks_with_one_key() {
+    let coverage = walks(random_one_key, 5_000);
+    assert!(coverage.all_answered > 0 && coverage.with_watermark > 0);
 }

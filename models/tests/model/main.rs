@@ -2,6 +2,7 @@
 
 mod broken_batches;
 mod broken_chains;
+mod broken_one_key;
 mod intact;
 mod leases;
 mod offers;
