@@ -190,6 +190,8 @@ bugs! {
     OtherDecisionTolerated,
     /// R122: an owner that holds a later batch of one key does not send its record with its promise.
     BaseNotReported,
+    /// R122: a batch of one key is proposed again to owners that lack its base.
+    BaseNotSpread,
     /// An owner proposes a stored proposal of an earlier release again, although another owner has reported a higher one.
     LowerProposalAdopted,
     /// R41: each write of a key is forwarded independently, so it can overtake the previous one.
@@ -206,8 +208,6 @@ bugs! {
     OnlyFirstOwnerAsked,
     /// A read or a list counts stand-ins although the client's server reaches enough owners. See `docs/internals/quorums.md`.
     StandInsCountBesideOwners,
-    /// R33: a tombstone is collected although a proposal for its key is pending.
-    CollectedUnderProposal,
     /// R32: the first read-modify-write after GC ranks below the tombstone that some owners still have.
     CollectedMarkForgotten,
     /// The master in the routing map passes read-modify-writes on to the first owner. See `docs/internals/paxos.md`.
@@ -478,7 +478,7 @@ impl Bug {
     }
 
     /// Bugs that break the guarantees of the sloppy level. `core/tests/coordinator/defaults` catches each step by step.
-    pub const OF_DEFAULTS: [Bug; 11] = [
+    pub const OF_DEFAULTS: [Bug; 10] = [
         Bug::TimesShared,
         Bug::LateChangesAnswered,
         Bug::ForwardsOvertake,
@@ -487,7 +487,6 @@ impl Bug {
         Bug::DecidedValueDeletedPlainly,
         Bug::OnlyFirstOwnerAsked,
         Bug::StandInsCountBesideOwners,
-        Bug::CollectedUnderProposal,
         Bug::CollectedMarkForgotten,
         Bug::MasterDoesNotPropose,
     ];

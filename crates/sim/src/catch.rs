@@ -76,7 +76,7 @@ pub fn profile_against(bug: Bug) -> Profile {
 
 /// Bugs that scenarios of this crate or tests of core catch step by step. Random seeds rarely produce the events that
 /// these bugs need.
-pub const BY_SCENARIO: [Bug; 23] = [
+pub const BY_SCENARIO: [Bug; 25] = [
     Bug::TimesShared,
     Bug::HintLeavesNoLines,
     Bug::HintDroppedWhenSent,
@@ -94,7 +94,9 @@ pub const BY_SCENARIO: [Bug; 23] = [
     Bug::OldSessionAccepted,
     Bug::LateForwardsApplied,
     Bug::OnlyFirstOwnerAsked,
-    Bug::CollectedUnderProposal,
+    Bug::BaseNotReported,
+    Bug::BaseNotSpread,
+    Bug::LowerProposalAdopted,
     Bug::CollectedMarkForgotten,
     Bug::MasterDoesNotPropose,
     Bug::OverwriteNotCompared,

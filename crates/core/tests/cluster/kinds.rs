@@ -1,6 +1,6 @@
 //! Selects messages by their role. Each role has several forms, and a scene that named only one would let the others pass.
 
-use clockwise_core::protocol::message::{BatchAnswer, BatchRequest, Body};
+use clockwise_core::protocol::message::{BatchAnswer, BatchRequest, Body, Purpose};
 
 fn request(body: &Body) -> Option<&BatchRequest> {
     if let Body::Batch { request, .. } = body { Some(request) } else { None }
@@ -8,8 +8,10 @@ fn request(body: &Body) -> Option<&BatchRequest> {
 
 /// A new write, or the commit of a decided one.
 pub fn is_write(body: &Body) -> bool {
-    matches!(body, Body::Write { .. } | Body::Overwrite { .. } | Body::SharedWrite { .. } | Body::PassedWrite { .. })
-        || is_commit(body)
+    matches!(
+        body,
+        Body::Write { .. } | Body::Overwrite { .. } | Body::SharedWrite { .. } | Body::PassedWrite { .. }
+    ) || is_commit(body)
 }
 
 pub fn is_commit(body: &Body) -> bool {
@@ -22,11 +24,16 @@ pub fn is_short_commit(body: &Body) -> bool {
 }
 
 pub fn is_attached(body: &Body) -> bool {
-    matches!(body, Body::Attached { .. }) || matches!(request(body), Some(BatchRequest::Offer { question: Some(_), .. }))
+    matches!(body, Body::Attached { .. })
+        || matches!(request(body), Some(BatchRequest::Offer { question: Some(_), .. }))
 }
 
 pub fn is_prepare(body: &Body) -> bool {
     is_attached(body) || matches!(request(body), Some(BatchRequest::Ask(_)))
+}
+
+pub fn is_fetch(body: &Body) -> bool {
+    matches!(request(body), Some(BatchRequest::Ask(it)) if matches!(it.purpose, Purpose::Fetch { .. }))
 }
 
 pub fn is_proposal(body: &Body) -> bool {

@@ -171,6 +171,13 @@ impl Cluster {
         Cluster::under(&layout(1, &numbers, replicas), count, bug)
     }
 
+    /// Like [`Cluster::new`], with servers that attach batches to their prepare, as by default.
+    pub fn attaching(count: u32, replicas: u8, bug: Bug) -> Cluster {
+        let mut cluster = Cluster::new(count, replicas, bug);
+        cluster.shrink(Capacity::default(), bug);
+        cluster
+    }
+
     /// Creates `count` servers under a layout that may lack some of them.
     pub fn under(layout: &Arc<Layout>, count: u32, bug: Bug) -> Cluster {
         let numbers: Vec<u32> = (1..=count).collect();
@@ -498,6 +505,12 @@ impl Cluster {
             self.mono_ms += 10;
             self.tick();
         }
+    }
+
+    /// Lets 10 ms pass. Only one server notices that.
+    pub fn tick_alone(&mut self, number: u32) {
+        self.mono_ms += 10;
+        self.with(number, |shard, now, store, out| shard.on_tick(now, store, out));
     }
 
     /// All servers that run tick now.

@@ -1,16 +1,20 @@
 //! Batches of one key that travel with their prepare (rules R57 and R122). Each of their injected bugs has a scene here that ends differently with it.
 
-use crate::cluster::kinds::{is_acceptance, is_attached, is_commit, is_proposal, is_vote, name};
 use super::{
     cluster::{Cluster, Sent, level},
     paxos::{UNATTACHED, change, owners, rmw_reply, settle_without},
 };
+use crate::cluster::kinds::{is_acceptance, is_attached, is_commit, is_fetch, is_proposal, is_vote, name};
 use clockwise_core::{
+    base::ids::MemberNumber,
     bug::Bug,
+    placement::layout::{MapRow, RoutingMap},
     protocol::request::{Basis, Level, Op, Outcome, Ticket},
+    records::slot::Slot,
     records::storage::Refusal,
     shard::LinkState,
 };
+use std::sync::Arc;
 
 /// Owners of the key `k` in the order in which they propose, and two servers that own no replica.
 struct Scene {
@@ -23,11 +27,11 @@ struct Scene {
 impl Scene {
     fn new(replicas: u8, bug: Bug) -> Scene {
         let servers = u32::from(replicas) + 2;
-        let cluster = Cluster::new(servers, replicas, bug);
+        let cluster = Cluster::attaching(servers, replicas, bug);
         let owners = owners(&cluster, "k");
         let others = (1..=servers).filter(|server| !owners.contains(server)).collect();
         let mut scene = Scene { cluster, owners, others, bug };
-        scene.cluster.pass(4_000);
+        scene.cluster.pass(5_000);
         scene
     }
 
@@ -37,9 +41,9 @@ impl Scene {
         (scene, owners)
     }
 
-    /// The first owner has just served a client, so its ticks are frequent.
+    /// The owners have just served a client, so their ticks are frequent.
     fn warm_up(&mut self) {
-        self.cluster.get(self.owners[0], "k", level(1, false));
+        self.owners.iter().for_each(|at| _ = self.cluster.get(*at, "k", level(1, false)));
         self.cluster.pass(10);
     }
 
@@ -52,6 +56,10 @@ impl Scene {
     fn second(&mut self, text: &str) -> Ticket {
         let under_way = std::mem::take(&mut self.cluster.queue);
         self.cluster.link(self.others[0], self.owners[0], LinkState::Down);
+        let last = Slot::all().last().expect("a slot");
+        let rows = vec![MapRow { first: Slot::FIRST, last, master: MemberNumber(self.owners[1]) }];
+        let map = Arc::new(RoutingMap { rows, owned_slots: 0 });
+        self.cluster.servers[self.owners[1] as usize - 1].shard.set_routing_map(Some(map));
         let ticket = self.cluster.begin(self.others[0], "k", change(text), Level::SLOPPY);
         self.cluster.deliver();
         self.cluster.queue.extend(under_way);
@@ -104,8 +112,7 @@ impl Scene {
     }
 }
 
-const ONE_ROUND_TRIP: [&str; 6] =
-    ["Attached", "Attached", "Stored", "Stored", "Decided", "Decided"];
+const ONE_ROUND_TRIP: [&str; 6] = ["Attached", "Attached", "Stored", "Stored", "Decided", "Decided"];
 
 #[test]
 fn a_lock_is_taken_changed_and_deleted_in_one_round_trip_each() {
@@ -229,7 +236,7 @@ fn an_owner_that_stops_gets_no_new_proposal() {
     let ticket = scene.first("+1");
     let messages = scene.messages();
     let count = |kind: &str| messages.iter().filter(|it| *it == kind).count();
-    assert_eq!([count("Attached"), count("Stored")], [1, 1]);
+    assert_eq!([count("Attached"), count("Ask"), count("Accept")], [1, 0, 0]);
     assert_eq!(scene.reply(ticket), "1");
 }
 
@@ -254,6 +261,7 @@ fn an_owner_that_stops_learns_the_outcome_of_its_batch() {
 fn count_from_an_old_record(bug: Bug) -> (String, Vec<String>) {
     let (mut scene, _) = Scene::three(bug);
     scene.count_without_second();
+    scene.warm_up();
     let ticket = scene.second("+1");
     let messages = scene.messages();
     (scene.reply(ticket), messages)
@@ -305,6 +313,7 @@ fn the_proposer_votes_last() {
 /// Two owners attach. The first one's proposal reaches the second, and then the second one's reaches the third.
 fn compete(bug: Bug, apart_ms: u64) -> [String; 2] {
     let (mut scene, [a, b, c]) = Scene::three(bug);
+    scene.warm_up();
     let first = scene.first("+1");
     let of_first = scene.cluster.hold(is_attached);
     scene.cluster.mono_ms += apart_ms;
@@ -312,6 +321,8 @@ fn compete(bug: Bug, apart_ms: u64) -> [String; 2] {
     let of_second = scene.cluster.hold(is_attached);
     scene.cluster.cut = vec![(a, c)];
     scene.deliver_to(b, &of_first);
+    scene.cluster.tick_alone(a);
+    scene.cluster.settle();
     scene.deliver_to(c, &of_second);
     scene.cluster.cut.clear();
     scene.deliver_to(a, &of_second);
@@ -417,4 +428,68 @@ fn value_with_five_owners(bug: Bug) -> String {
 #[test]
 fn with_five_owners_nothing_is_attached() {
     assert_eq!([Bug::None, Bug::AttachedWithFiveOwners].map(value_with_five_owners), ["1", "10"]);
+}
+
+/// The second owner has dropped an answered batch, which the third still holds. The proposer attaches the next batch over a record that
+/// is not on its disk, and loses that record. Only the second owner has accepted the next batch.
+fn base_at_second_owner_only(bug: Bug) -> (Scene, [u32; 3]) {
+    let (mut scene, [a, b, c]) = Scene::three(bug);
+    scene.warm_up();
+    let disk = scene.cluster.servers[a as usize - 1].store.clone();
+    scene.cluster.servers[a as usize - 1].store.instant = false;
+    let ticket = scene.first("+1");
+    let commits = settle_without(&mut scene.cluster, is_commit);
+    assert_eq!(rmw_reply(&scene.cluster, ticket), "1");
+    scene.deliver_to(b, &commits);
+    scene.first("+1");
+    let attached = scene.cluster.hold(is_attached);
+    scene.cluster.cut = vec![(b, a)];
+    scene.deliver_to(b, &attached);
+    scene.cluster.cut.clear();
+    scene.cluster.stop(a);
+    scene.cluster.servers[a as usize - 1].store = disk;
+    scene.start_again(a);
+    scene.cluster.tick_alone(a);
+    scene.cluster.settle_with_disks();
+    assert_eq!([a, b, c].map(|at| scene.proposals(at)), [0, 1, 1]);
+    (scene, [a, b, c])
+}
+
+fn has_value(scene: &Scene, at: u32) -> bool {
+    scene.cluster.servers[at as usize - 1].store.records().contains_key(&(Slot::of(b"k"), b"k".to_vec()))
+}
+
+/// The third owner is overtaken by the batch of the second one, and then fetches from the first one.
+#[test]
+fn an_owner_that_drops_an_answered_batch_has_its_write() {
+    let keeps = |bug| {
+        let (mut scene, [a, b, c]) = base_at_second_owner_only(bug);
+        scene.cluster.cut = vec![(c, a)];
+        let fetches = loop {
+            scene.cluster.tick_alone(c);
+            let fetches = settle_without(&mut scene.cluster, is_fetch);
+            if !fetches.is_empty() {
+                break fetches;
+            }
+        };
+        scene.cluster.cut = vec![(c, b)];
+        scene.deliver_to(a, &fetches);
+        (scene.proposals(c), has_value(&scene, c))
+    };
+    assert_eq!([Bug::None, Bug::BaseNotReported].map(keeps), [(0, true), (0, false)]);
+}
+
+#[test]
+fn a_batch_of_one_key_is_proposed_again_only_to_owners_with_its_base() {
+    let state = |bug| {
+        let (mut scene, [a, b, c]) = base_at_second_owner_only(bug);
+        scene.cluster.cut = vec![(b, c)];
+        scene.cluster.lost = Some(|_, body| is_commit(body));
+        for _ in 0..500 {
+            scene.cluster.tick_alone(b);
+            scene.cluster.settle_with_disks();
+        }
+        (scene.proposals(a), has_value(&scene, a))
+    };
+    assert_eq!([Bug::None, Bug::BaseNotSpread].map(state), [(1, true), (1, false)]);
 }

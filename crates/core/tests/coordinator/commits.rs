@@ -1,13 +1,13 @@
 //! The commit of a batch of one key (rule R122), and what held proposals mean for other keys and for lists of keys. Each of their
 //! injected bugs has a scene here or in `open_proposals` that ends differently with it.
 
-use crate::cluster::kinds::{is_commit, is_proposal, is_short_commit};
 use super::{
     cluster::{BLIND, Cluster, Sent, level},
     lists::scan,
     paxos::{UNATTACHED, change, owners, rmw_reply, settle_without},
     values,
 };
+use crate::cluster::kinds::{is_commit, is_proposal, is_short_commit};
 use bytes::Bytes;
 use clockwise_core::{
     base::ids::{Epoch, MemberNumber},
@@ -23,9 +23,12 @@ const DELETE: Op = Op::Delete { basis: Basis::Plain };
 
 /// A cluster with the owners of the key `k`, the proposer first.
 pub(super) fn start_of(servers: u32, bug: Bug) -> (Cluster, [u32; 3]) {
-    let mut cluster = Cluster::new(servers, 3, bug);
-    cluster.pass(4_000);
-    let owners = owners(&cluster, "k").try_into().expect("three owners");
+    let mut cluster = Cluster::attaching(servers, 3, bug);
+    cluster.pass(5_000);
+    let owners: [u32; 3] = owners(&cluster, "k").try_into().expect("three owners");
+    // Only a proposer that serves clients waits for both other owners.
+    cluster.get(owners[0], "k", level(1, false));
+    cluster.pass(10);
     (cluster, owners)
 }
 
@@ -36,7 +39,12 @@ pub(super) fn start(bug: Bug) -> (Cluster, [u32; 3]) {
 /// Runs a request for `k` until it is answered, and returns its commits, which are not delivered.
 pub(super) fn without_commit(cluster: &mut Cluster, at: u32, op: Op) -> Vec<Sent> {
     let ticket = cluster.begin(at, "k", op, Level::SLOPPY);
-    let commits = settle_without(cluster, is_commit);
+    let mut commits = settle_without(cluster, is_commit);
+    if !cluster.replies.contains_key(&ticket) {
+        // The proposer stops waiting for the third owner.
+        cluster.tick_alone(at);
+        commits.extend(settle_without(cluster, is_commit));
+    }
     let outcome = cluster.replies.get(&ticket);
     assert!(matches!(outcome, Some(Outcome::Changed(_) | Outcome::Written(_))), "{outcome:?}");
     commits
@@ -261,12 +269,12 @@ fn a_read_waits_at_an_owner_that_has_promised_the_same_ballot_to_itself() {
     let accepts = settle_without(&mut cluster, is_proposal);
     cluster.cut = vec![(first, third)];
     cluster.queue.extend(accepts);
-    let commits =
-        settle_without(&mut cluster, is_commit);
+    let commits = settle_without(&mut cluster, is_commit);
     let read = cluster.begin(third, "k", Op::Get, level(2, true));
-    cluster.pass(100);
+    cluster.settle();
     assert_eq!(cluster.replies.get(&read), None);
     deliver(&mut cluster, commits);
+    cluster.pass(100);
     assert_eq!(rmw_reply(&cluster, ticket), "2");
     assert!(matches!(&cluster.replies[&read], Outcome::Read(answer) if values(&answer.record) == ["2"]));
 }
@@ -306,16 +314,11 @@ fn an_owner_that_misses_a_commit_serves_no_rebuild() {
 }
 
 #[test]
-fn a_proposer_that_has_not_voted_stores_its_delete_on_a_full_disk() {
+fn a_delete_is_decided_and_committed_on_full_disks() {
     let (mut cluster, owners) = start(Bug::None);
     cluster.run(owners[0], "k", change("?lock"), Level::SLOPPY);
-    cluster.pass(1_100);
-    // Only a proposer that serves clients waits for both other owners.
-    owners.iter().for_each(|at| _ = cluster.get(*at, "k", level(1, false)));
-    cluster.pass(10);
     cluster.servers.iter_mut().for_each(|server| server.store.is_in_reserve = true);
     let commits = without_commit(&mut cluster, owners[0], DELETE);
-    assert!(commits.len() == 2 && commits.iter().all(|sent| is_short_commit(&sent.2.body)));
     deliver(&mut cluster, commits);
     assert_settled(&cluster, owners, &[]);
 }

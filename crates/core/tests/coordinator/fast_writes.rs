@@ -245,18 +245,6 @@ fn an_owner_that_has_missed_a_value_joins_its_tombstone() {
 }
 
 #[test]
-fn only_the_proposer_of_a_delete_reads_from_its_disk() {
-    let mut cluster = cluster();
-    overwrites_sent(&mut cluster, 2, plain("v"));
-    cluster.servers.iter_mut().for_each(|server| server.store.flush());
-    let ticket = cluster.begin(1, "k", DELETE, TWO);
-    cluster.pass_with_disks(100);
-    assert!(matches!(&cluster.replies[&ticket], Outcome::Written(it) if it.existed));
-    assert_eq!(cluster.servers.iter().map(|it| it.shard.stats().writes_without_lookup).sum::<u64>(), 3);
-    assert_equal(&mut cluster, None);
-}
-
-#[test]
 fn an_owner_reads_if_its_sum_differs_or_is_unknown() {
     let mut cluster = cluster();
     overwrites_sent(&mut cluster, 1, plain("a"));

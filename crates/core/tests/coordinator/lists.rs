@@ -150,10 +150,11 @@ fn owners_that_missed_a_write_or_a_delete_do_not_matter() {
     // From here on s3 misses everything.
     cluster.cut = vec![(1, 3), (2, 3)];
     // Until it gets no deletes to propose.
-    cluster.pass(1_000);
+    cluster.pass(2_000);
     for number in 0..100 {
         let key = format!("key:{number}");
-        cluster.run(1, &key, Op::Delete { basis: Basis::Plain }, Level::SLOPPY);
+        let outcome = cluster.run(1, &key, Op::Delete { basis: Basis::Plain }, Level::SLOPPY);
+        assert!(matches!(outcome, Outcome::Written(_)), "{outcome:?}");
         keys.remove(key.as_bytes());
     }
     for number in 200..250 {

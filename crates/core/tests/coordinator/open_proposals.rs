@@ -1,7 +1,11 @@
 //! Reads and rebuilds of a slot in which an owner holds an open proposal (rule R36).
 
 use super::{
-    cluster::{Cluster, kinds::{is_acceptance, is_commit, is_prepare, is_proposal}, layout, level},
+    cluster::{
+        Cluster,
+        kinds::{is_acceptance, is_commit, is_prepare, is_proposal},
+        layout, level,
+    },
     commits::{start, without_commit},
     paxos::{change, owners, rmw_reply, settle_without},
 };
@@ -42,9 +46,9 @@ fn heal(cluster: &mut Cluster) {
 /// The first increment of `k` is answered. The first owner has it in its record, the second as a proposal, and the third not at all.
 fn answered_without_commit(bug: Bug) -> (Cluster, [u32; 3]) {
     let (mut cluster, [first, second, third]) = start(bug);
-    cluster.cut = vec![(first, third)];
+    part(&mut cluster, first, third);
     without_commit(&mut cluster, first, change("+1"));
-    cluster.cut.clear();
+    heal(&mut cluster);
     (cluster, [first, second, third])
 }
 
@@ -98,7 +102,7 @@ fn a_rebuild_waits_for_an_open_proposal_without_a_limit() {
 }
 
 #[test]
-fn an_owner_that_may_not_vote_gets_rid_of_a_proposal_that_only_it_has() {
+fn an_owner_that_may_not_vote_settles_a_proposal_that_only_it_has() {
     let (mut cluster, [first, second, third]) = start(Bug::None);
     assert_eq!(increment(&mut cluster, first), "1");
     cluster.cut = vec![(first, third)];
@@ -116,7 +120,7 @@ fn an_owner_that_may_not_vote_gets_rid_of_a_proposal_that_only_it_has() {
     assert_eq!(open(&cluster), [0, 1, 0]);
     cluster.lost = None;
     cluster.pass_with_disks(5_000);
-    assert_eq!((open(&cluster), increment(&mut cluster, third)), ([0; 3], "2".to_owned()));
+    assert_eq!((open(&cluster), increment(&mut cluster, third)), ([0; 3], "3".to_owned()));
 }
 
 #[test]
@@ -156,25 +160,17 @@ fn a_key_that_always_has_a_proposal_holds_up_no_rebuild() {
 }
 
 #[test]
-fn a_rebuild_waits_for_a_later_proposal_that_has_replaced_an_answered_one() {
-    let (mut cluster, [first, second, third]) = answered_without_commit(Bug::None);
-    damage(&mut cluster, first);
-    cluster.pass_with_disks(20);
-    // The third owner has sent its copy by now. It adopts the proposal, and gets no vote.
-    cluster.with(third, |shard, now, store, out| {
-        let request = Request { key: "k".into(), op: change("+1"), level: Level::SLOPPY, timeout_ms: 5_000 };
-        let body = Body::Forward { op: OpId(1), request: request.into() };
-        let (epoch, time) = (shard.layout().epoch(), Hlc::from_wall_ms(now.wall_ms));
-        let message = Message { epoch, deadline_ms: 0, time, slot: Some(Slot::of(b"k")), body };
-        shard.on_message(MemberNumber(first), message, now, store, out);
-    });
-    let accepts = settle_without(&mut cluster, is_proposal);
-    assert!(accepts.iter().any(|(_, to, _)| to.0 == second));
-    cluster.queue.extend(accepts);
+fn a_rebuild_waits_for_an_answered_batch_that_is_proposed_again() {
+    let (mut cluster, [first, second, _]) = answered_without_commit(Bug::None);
     cluster.lost = Some(|_, body| is_acceptance(body));
-    cluster.settle();
-    cluster.pass_with_disks(200);
+    cluster.begin(second, "k", Op::Get, Level::MAJORITY);
+    damage(&mut cluster, first);
+    cluster.pass_with_disks(3_000);
     assert!(!is_rebuilt(&cluster, first));
+    cluster.lost = None;
+    cluster.pass_with_disks(5_000);
+    assert!(is_rebuilt(&cluster, first));
+    assert_eq!(increment(&mut cluster, first), "2");
 }
 
 #[test]
@@ -291,10 +287,7 @@ fn a_delete_that_another_owner_has_finished_is_answered_with_its_time_and_contex
     let [first, second] = owners(&cluster, "k")[..] else { panic!("two owners") };
     let set = cluster.set(first, "k", "v", Basis::Plain, Level::MAJORITY);
     let ticket = cluster.begin(first, "k", Op::Delete { basis: Basis::Plain }, Level::MAJORITY);
-    assert_eq!(
-        settle_without(&mut cluster, is_acceptance).len(),
-        1
-    );
+    assert_eq!(settle_without(&mut cluster, is_acceptance).len(), 1);
     // Only the second owner notices that time passes.
     while cluster.servers[second as usize - 1].shard.stats().proposals > 0 {
         assert!(cluster.mono_ms < 9_000, "the second owner recovers the proposal");

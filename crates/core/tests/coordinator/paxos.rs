@@ -10,7 +10,10 @@ use clockwise_core::{
     bug::Bug,
     protocol::message::Body,
     protocol::request::{Basis, Level, Need, Op, Outcome, Ticket},
-    records::{slot::Slot, version::Token},
+    records::{
+        slot::Slot,
+        version::{RetryToken, Token},
+    },
     shard::LinkState,
 };
 
@@ -105,8 +108,8 @@ fn a_plain_write_that_meets_a_proposal_is_not_lost() {
     cluster.queue.extend(held);
     cluster.settle();
     cluster.pass(50);
-    assert_eq!(rmw_reply(&cluster, ticket), "11", "it is computed again");
-    assert_eq!(values(&cluster.get(3, "k", level(3, true)).record), ["11"]);
+    assert_eq!(rmw_reply(&cluster, ticket), "2", "it comes before the write");
+    assert_eq!(values(&cluster.get(3, "k", level(3, true)).record), ["10"]);
 }
 
 #[test]
@@ -178,25 +181,18 @@ fn changes_that_wait_for_each_other_go_on_under_a_new_layout() {
 }
 
 #[test]
-fn a_deadline_between_decision_and_record_holds_up_no_later_change() {
+fn a_slow_disk_between_decision_and_record_holds_up_no_later_change() {
     let mut cluster = start(3, Bug::None);
     let owner = owners(&cluster, "k")[0];
     run(&mut cluster, owner, "k", "+1");
-    // The commit of an attached proposal replaces the record without reading it.
     let ticket = cluster.begin(owner, "k", change("+1"), UNATTACHED);
     let votes = settle_without(&mut cluster, is_acceptance);
     cluster.servers[owner as usize - 1].store.flush();
     cluster.queue.extend(votes);
-    cluster.settle();
-    assert!(!cluster.servers[owner as usize - 1].store.jobs.is_empty(), "its record is read from the disk");
     cluster.pass(6_000);
-    let reply = cluster.replies.get(&ticket);
-    assert!(matches!(reply, Some(Outcome::Unknown { .. })), "{reply:?}");
-    cluster.settle_with_disk(owner);
+    assert_eq!(rmw_reply(&cluster, ticket), "2");
     let next = cluster.begin(owner, "k", change("+1"), level(2, false));
-    cluster.settle_with_disk(owner);
-    cluster.pass(100);
-    cluster.settle_with_disk(owner);
+    cluster.pass_with_disks(100);
     assert_eq!(rmw_reply(&cluster, next), "3");
 }
 
@@ -255,7 +251,9 @@ fn left_by_a_look(bug: Bug) -> Vec<String> {
     cluster.cut = vec![(owners[0], owners[1]), (owners[0], owners[2])];
     cluster.set(owners[0], "k", "b", BLIND, level(1, false));
     cluster.cut.clear();
-    run(&mut cluster, owners[0], "k", "=");
+    // The retry token must be stored, so the value is decided again.
+    let token = RetryToken { name: 1_000_000 << 80 | 1, number: 0 };
+    cluster.run(owners[0], "k", Op::Once { token, change: "=".into() }, level(2, false));
     values(&cluster.get(owners[1], "k", level(3, true)).record)
 }
 

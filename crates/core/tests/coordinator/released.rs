@@ -30,10 +30,11 @@ fn successor() -> Vec<u8> {
     stored
 }
 
-fn restart_with(cluster: &mut Cluster, at: u32, record: &[u8]) {
+fn restart_with(cluster: &mut Cluster, at: u32, record: &[u8], bug: Bug) {
     let put = Mutation::Put { key: &[0; 17], record, live: 1, sums: &[] };
     cluster.servers[at as usize - 1].store.apply(Slot::of(b"k").hints(), &[put]);
-    cluster.restart(at);
+    cluster.stop(at);
+    cluster.start_again(at, bug);
 }
 
 fn increment(cluster: &mut Cluster, at: u32) -> String {
@@ -45,7 +46,7 @@ fn increment(cluster: &mut Cluster, at: u32) -> String {
 #[test]
 fn a_stored_proposal_is_decided_and_removed() {
     let (mut cluster, owners) = start(Bug::None);
-    owners[1..].iter().for_each(|at| restart_with(&mut cluster, *at, STORED));
+    owners[1..].iter().for_each(|at| restart_with(&mut cluster, *at, STORED, Bug::None));
     cluster.pass_with_disks(4_000);
     for server in &cluster.servers {
         assert_eq!((server.shard.stats().proposals, server.store.live(Slot::of(b"k").hints())), (0, 0));
@@ -60,8 +61,14 @@ fn the_later_of_two_stored_proposals_wins() {
     let count = |bug, holder: usize| {
         let (mut cluster, owners) = start(bug);
         cluster.stop(owners[2]);
-        restart_with(&mut cluster, owners[holder], &successor());
-        restart_with(&mut cluster, owners[1 - holder], STORED);
+        restart_with(&mut cluster, owners[holder], &successor(), bug);
+        restart_with(&mut cluster, owners[1 - holder], STORED, bug);
+        cluster.pass_with_disks(20);
+        // The owner with the earlier proposal settles first.
+        for _ in 0..300 {
+            cluster.tick_alone(owners[1 - holder]);
+            cluster.settle_with_disks();
+        }
         increment(&mut cluster, owners[0])
     };
     assert_eq!([0, 1].map(|holder| count(Bug::None, holder)), ["3", "3"]);

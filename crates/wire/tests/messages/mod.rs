@@ -9,9 +9,10 @@ use clockwise_core::{
     membership::witness::Process,
     placement::layout::Addresses,
     protocol::message::{
-        AcceptedRecord, BallotMessage, BallotStep, Body, Delivered, Fitness, FitnessReport, KeyCursor,
-        KeyList, LayoutMessage, ListEnd, Listed, Message, OpId, ProposalNumber, ReadVerdict, RepairVerdict,
-        SelfReport, Stamp, StampedRecord, Terms, BatchAnswer, BatchId, BatchRequest, Waits, WriteVerdict,
+        AcceptedRecord, BallotMessage, BallotStep, BatchAnswer, BatchId, BatchRequest, Body, Delivered,
+        Fitness, FitnessReport, KeyCursor, KeyList, LayoutMessage, ListEnd, Listed, Message, OpId,
+        ProposalNumber, ReadVerdict, RepairVerdict, SelfReport, Stamp, StampedRecord, Terms, Waits,
+        WriteVerdict,
     },
     protocol::request::{
         Ack, Basis, Explanation, Holding, Level, ListKind, ListScope, Need, Op, Outcome, ReadAnswer, Receipt,

@@ -192,8 +192,11 @@ fn a_malformed_batch_closes_the_link() {
 fn golden_commits() {
     let dot = Dot { actor: Actor { member: MemberNumber(4), incarnation: 5 }, counter: 6 };
     for (code, is_last) in [(16, false), (17, true)] {
-        let decided = message(BodyRef::Decided { origin: BatchId { dot, proposer: MemberNumber(7) }, is_last });
-        let entry = [&[code], &golden()[0][1..], &[4, 0, 0, 0, 5, 0, 0, 0], &6u64.to_le_bytes(), &[7, 0, 0, 0]].concat();
+        let decided =
+            message(BodyRef::Decided { origin: BatchId { dot, proposer: MemberNumber(7) }, is_last });
+        let entry =
+            [&[code], &golden()[0][1..], &[4, 0, 0, 0, 5, 0, 0, 0], &6u64.to_le_bytes(), &[7, 0, 0, 0]]
+                .concat();
         assert_eq!(encode(std::slice::from_ref(&decided)), envelope(&entry));
         assert_eq!(feed([&envelope(&entry)[..]]), (vec![decided], None));
     }

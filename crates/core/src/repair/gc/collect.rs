@@ -218,9 +218,7 @@ impl GarbageCollector {
 
     fn collect_record(&mut self, slot: Slot, key: &Bytes, current: &Current, cx: &mut Context<'_>) {
         // A pending proposal may have been computed from the value that this record deletes.
-        let is_needed =
-            cx.acceptor().may_hold_proposal(slot, key) && !cx.config.bug.is(Bug::CollectedUnderProposal);
-        if is_needed || !cx.admits_cleanup() {
+        if cx.acceptor().may_hold_proposal(slot, key) || !cx.admits_cleanup() {
             return;
         }
         if FlushRemovals::takes(slot, key, &current.record, cx) {

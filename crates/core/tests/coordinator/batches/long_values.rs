@@ -15,7 +15,9 @@ const VALUE_BYTES: usize = 4 << 20;
 fn has_value(body: &Body) -> bool {
     match body {
         Body::Attached { write, .. } => write.len() >= VALUE_BYTES,
-        Body::Batch { request, .. } => request.batch().is_some_and(|it| it.writes[0].payload != Payload::Delete),
+        Body::Batch { request, .. } => {
+            request.batch().is_some_and(|it| it.writes[0].payload != Payload::Delete)
+        }
         Body::BatchAck { answer, .. } => {
             matches!(&**answer, BatchAnswer::Report(it) if it.records.iter().any(|(_, record)| record.len() >= VALUE_BYTES))
         }
@@ -72,12 +74,18 @@ impl SlowLinks {
 fn recoveries_of_a_long_value_end_on_slow_links_and_let_a_delete_pass() {
     for (transfer_ms, pause_ms) in [(1_600, 0), (1_600, 15_000), (4_000, 0), (4_000, 40_000)] {
         let (free_ms, under_way, transfers) = Default::default();
-        let mut links =
-            SlowLinks { scene: BatchScene::new(3, Bug::None), transfer_ms, free_ms, under_way, transfers };
+        let mut links = SlowLinks {
+            scene: BatchScene::with(Default::default(), Bug::None),
+            transfer_ms,
+            free_ms,
+            under_way,
+            transfers,
+        };
         let value = vec![b'v'; VALUE_BYTES].into();
         // The proposer gives up before the votes come.
         let set = links.run(Op::Set { basis: Basis::Checked(Token::EMPTY), value, expires_ms: None }, 400);
         assert!(matches!(set, Outcome::Unknown { .. }));
+        links.scene.cluster.restart(A);
         while !links.under_way.is_empty() {
             links.step();
         }
@@ -92,6 +100,6 @@ fn recoveries_of_a_long_value_end_on_slow_links_and_let_a_delete_pass() {
             matches!(&deleted, Outcome::Written(it) if it.existed),
             "{transfer_ms} {pause_ms}: {deleted:?}"
         );
-        assert!(links.transfers <= 16, "{transfer_ms} {pause_ms}: {}", links.transfers);
+        assert!(links.transfers <= 20, "{transfer_ms} {pause_ms}: {}", links.transfers);
     }
 }

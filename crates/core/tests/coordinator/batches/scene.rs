@@ -40,7 +40,9 @@ fn step_of(body: &Body) -> Step {
     match body {
         Body::Batch { request, .. } => match &**request {
             BatchRequest::Ask(question) if matches!(question.purpose, Purpose::Settle { .. }) => Step::Settle,
-            BatchRequest::Ask(question) if matches!(question.purpose, Purpose::Prepare { .. }) => Step::Prepare,
+            BatchRequest::Ask(question) if matches!(question.purpose, Purpose::Prepare { .. }) => {
+                Step::Prepare
+            }
             BatchRequest::Ask(_) | BatchRequest::Check(_) | BatchRequest::Reserve { .. } => Step::Other,
             BatchRequest::Accept(_) | BatchRequest::Offer { .. } => Step::Accept,
             BatchRequest::Commit { .. } | BatchRequest::Decided { .. } => Step::Commit,
@@ -105,7 +107,9 @@ impl BatchScene {
         let set =
             |value: &'static str| Op::Set { basis: Basis::Plain, value: value.into(), expires_ms: None };
         let op = value.map_or(Op::Delete { basis: Basis::Plain }, set);
-        let ticket = self.cluster.begin(servers[0], key, op, Level::SLOPPY);
+        // A majority would decide a delete.
+        let level = if value.is_some() { Level::SLOPPY } else { crate::cluster::level(1, false) };
+        let ticket = self.cluster.begin(servers[0], key, op, level);
         self.reply(ticket, servers);
     }
 

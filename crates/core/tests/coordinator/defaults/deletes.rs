@@ -73,23 +73,20 @@ fn collecting(bug: Bug) -> (Cluster, [u32; 3]) {
 
 #[test]
 fn a_deleted_value_does_not_come_back_with_a_proposal() {
-    let scene = |bug| {
-        let (mut cluster, [first, second, third]) = collecting(bug);
-        link(&mut cluster, &[third], &[first, second], LinkState::Down);
-        cluster.run(third, "k", DELETE, level(1, false));
-        cluster.pass_with_disks(20_000);
-        // Only the second owner accepts, and for a long time nobody can have the key decided.
-        begin(&mut cluster, first, change("+1"));
-        settle_without(&mut cluster, is_acceptance);
-        cluster.lost = Some(|_, body| is_prepare(body) || is_proposal(body));
-        cluster.pass_with_disks(6_000);
-        link(&mut cluster, &[third], &[first, second], LinkState::Up);
-        cluster.pass_with_disks(25_000);
-        cluster.lost = None;
-        cluster.pass_with_disks(4_000);
-        value(&mut cluster, first)
-    };
-    assert_eq!([Bug::None, Bug::CollectedUnderProposal].map(scene), [None, Some("42".to_owned())]);
+    let (mut cluster, [first, second, third]) = collecting(Bug::None);
+    link(&mut cluster, &[third], &[first, second], LinkState::Down);
+    cluster.run(third, "k", DELETE, level(1, false));
+    cluster.pass_with_disks(20_000);
+    // Only the second owner accepts, and for a long time nobody can have the key decided.
+    begin(&mut cluster, first, change("+1"));
+    settle_without(&mut cluster, is_acceptance);
+    cluster.lost = Some(|_, body| is_prepare(body) || is_proposal(body));
+    cluster.pass_with_disks(6_000);
+    link(&mut cluster, &[third], &[first, second], LinkState::Up);
+    cluster.pass_with_disks(25_000);
+    cluster.lost = None;
+    cluster.pass_with_disks(4_000);
+    assert_eq!(value(&mut cluster, first), None);
 }
 
 #[test]

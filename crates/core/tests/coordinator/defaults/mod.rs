@@ -22,8 +22,8 @@ const DELETE: Op = Op::Delete { basis: Basis::Plain };
 
 /// A cluster of present servers that have met, with the owners of the key `k`, the proposer first, and the other servers.
 fn start(servers: u32, bug: Bug) -> (Cluster, [u32; 3], Vec<u32>) {
-    let mut cluster = Cluster::new(servers, 3, bug);
-    cluster.pass(4_000);
+    let mut cluster = Cluster::attaching(servers, 3, bug);
+    cluster.pass(5_000);
     let owners: [u32; 3] = owners(&cluster, "k").try_into().expect("three owners");
     (cluster, owners, (1..=servers).filter(|server| !owners.contains(server)).collect())
 }

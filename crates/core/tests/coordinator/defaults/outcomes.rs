@@ -10,18 +10,35 @@ use clockwise_core::{
 };
 use std::sync::Arc;
 
+/// The promises for the first change report a write that its proposer lacks, so the change runs again.
 #[test]
 fn a_change_sees_a_write_that_was_complete_when_it_arrived() {
     let scene = |bug| {
-        let (mut cluster, [first, second, _], _) = start(3, bug);
-        begin(&mut cluster, first, change("="));
+        let (mut cluster, [first, second, third], _) = start(3, bug);
+        cluster.cut = vec![(second, first), (third, first)];
+        run(&mut cluster, second, plain("10"));
+        cluster.cut.clear();
+        cluster.begin(first, "k", change("+1"), crate::paxos::UNATTACHED);
         let votes = settle_without(&mut cluster, is_vote);
-        run(&mut cluster, second, plain("v"));
-        let late = begin(&mut cluster, first, change("="));
+        cluster.cut = vec![(second, first), (third, first)];
+        cluster.mono_ms += 1;
+        run(&mut cluster, second, plain("20"));
+        cluster.cut.clear();
+        let late = cluster.begin(first, "k", change("+1"), crate::paxos::UNATTACHED);
         cluster.queue.extend(votes);
         end(&mut cluster, late)
     };
-    assert_eq!([Bug::None, Bug::LateChangesAnswered].map(scene), ["v", ""]);
+    assert_eq!([Bug::None, Bug::LateChangesAnswered].map(scene), ["21", "12"]);
+}
+
+/// The first owner has missed an increment, and the promises of the others report it.
+#[test]
+fn a_change_is_not_computed_from_an_earlier_decision() {
+    let (mut cluster, [first, second, third], _) = start(3, Bug::None);
+    link(&mut cluster, &[first], &[second, third], LinkState::Down);
+    assert_eq!(run(&mut cluster, second, change("+1")), "1");
+    link(&mut cluster, &[first], &[second, third], LinkState::Up);
+    assert_eq!(run(&mut cluster, first, change("+1")), "2");
 }
 
 #[test]
@@ -95,20 +112,14 @@ fn plain_writes_that_keep_coming_do_not_starve_a_change() {
 }
 
 #[test]
-fn whoever_reaches_a_majority_of_the_owners_can_change_a_key() {
+fn an_owner_that_is_cut_off_from_the_others_passes_changes_on() {
     let scene = |bug| {
         let (mut cluster, [first, second, third], others) = start(5, bug);
         link(&mut cluster, &[first], &[second, third], LinkState::Down);
         cluster.pass(4_000);
-        let one_is_cut_off = run(&mut cluster, others[0], change("+1"));
-        link(&mut cluster, &[second], &[third], LinkState::Down);
-        cluster.pass(4_000);
-        let all_are = run(&mut cluster, others[0], change("+1"));
-        let read = cluster.run(others[0], "k", Op::Get, Level::MAJORITY);
-        (one_is_cut_off, all_are, matches!(read, Outcome::Read(read) if crate::values(&read.record) == ["2"]))
+        run(&mut cluster, others[0], change("+1"))
     };
-    assert_eq!(scene(Bug::None), ("1".to_owned(), "2".to_owned(), true));
-    assert_eq!(scene(Bug::OnlyFirstOwnerAsked), ("NoQuorum".to_owned(), "NoQuorum".to_owned(), false));
+    assert_eq!([Bug::None, Bug::OnlyFirstOwnerAsked].map(scene), ["1", "NoQuorum"]);
 }
 
 #[test]

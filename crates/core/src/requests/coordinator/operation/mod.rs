@@ -206,7 +206,8 @@ impl Operation {
             OperationKind::Forward(forward) => forward.to.contains(&member),
             OperationKind::Fast(_) => unreachable!("`expand_mut` expands it"),
             OperationKind::Direct(read) => read.waits_for(member),
-            OperationKind::Rmw(_) => false,
+            // The round of its batch may depend on any owner.
+            OperationKind::Rmw(rmw) => rmw.is_proposed,
             OperationKind::Explain(explain) => explain.outstanding.contains(&member),
             OperationKind::Count(count) => count.outstanding.contains(&member),
             OperationKind::List(list) => list.waits_for(member),

@@ -246,7 +246,7 @@ pub(crate) fn confirms_own<'r>(
         && cx.replica.acceptor.batches.inbox.is_idle(slot)
         && asked.highest_held(cx).0.is_none()
         // Rule R122: a batch of one key replaces its base, so the copy at the owner that checks it is enough.
-        && (question.keys.len() == 1 || cx.may_answer(asked.relies_on(records.clone(), cx)))
+        && (question.keys.len() == 1 && question.purpose.ballot().is_some() || cx.may_answer(asked.relies_on(records.clone(), cx)))
         && asked.promise(None, records.map(|(record, _)| record), cx).is_ok()
 }
 

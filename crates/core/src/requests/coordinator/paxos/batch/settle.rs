@@ -15,7 +15,7 @@ use crate::{
     limits::BATCH_SETTLE_TRIES,
     local::replica::{
         Context,
-        batch::{NotLoaded, Settlers, Unsettled, join_all, released},
+        batch::{NotLoaded, Settlers, Unsettled, join_all, load, released},
     },
     protocol::message::{
         Batch, BatchAnswer, BatchFate, BatchId, BatchRequest, KeysQuestion, KeysReport, Purpose,
@@ -25,7 +25,8 @@ use crate::{
     records::{key::StoredKey, slot::Slot, version::Write},
     time::hlc::Hlc,
 };
-use alloc::{sync::Arc, vec::Vec};
+use crate::{protocol::task::Task, records::tree::is_collectable};
+use alloc::{boxed::Box, sync::Arc, vec::Vec};
 use bytes::Bytes;
 
 impl RoundPhase {
@@ -279,7 +280,10 @@ impl Proposer<'_> {
         if job.is_unchecked() && !bug.is(Bug::UncheckedBatchAdopted) {
             return self.rule_out(job, batch, cx);
         }
-        let Some(clock) = cx.clock.mint(cx.now) else { return self.settle_later(job, subject, cx) };
+        let has_base = spread_base(slot, batch, &reports, cx) || bug.is(Bug::BaseNotSpread);
+        let Some(clock) = cx.clock.mint(cx.now).filter(|_| has_base) else {
+            return self.settle_later(job, subject, cx);
+        };
         let fence =
             reports.iter().map(|report| report.stamp.fence).fold(cx.slot_meta(slot).time_floor, Hlc::max);
         let batch =
@@ -359,6 +363,26 @@ impl Proposer<'_> {
         subject.drop_held(job.slot, cx);
         if self.has_clients(&job) { self.settle_later(job, subject, cx) } else { self.end_job(job, cx) }
     }
+}
+
+/// Whether all owners that have promised have the decision from which a batch was computed. The others get this server's record. Only an
+/// attached batch of one key can be ahead of a majority, and an owner that held it without its base could not report that (rule R122).
+fn spread_base(slot: Slot, batch: &Batch, reports: &[KeysReport], cx: &mut Context<'_>) -> bool {
+    if batch.key_count() > 1 || batch.dot() != batch.origin.dot {
+        return true;
+    }
+    let key = &batch.writes[0].key;
+    let Ok(own) = load(slot, key, cx) else { return false };
+    let lacks = |it: &&KeysReport| {
+        it.decided < own.record.last_decided() && !is_collectable(&own.record, it.stamp.watermark)
+    };
+    let lacking = Vec::from_iter(
+        reports.iter().filter(lacks).map(|it| it.stamp.sender).filter(|it| *it != cx.config.me),
+    );
+    lacking
+        .iter()
+        .for_each(|owner| cx.look_up(slot, key.clone(), Task::SendOwnRecord(*owner, Box::default())));
+    lacking.is_empty()
 }
 
 /// The records in reports, each with its stamp.
