@@ -62,11 +62,13 @@ impl<V> KeyMap<V> {
         self.entries[at].as_ref().is_some_and(|(own, _)| own == key).then_some(at)
     }
 
-    #[inline]
+    #[inline(always)]
     pub(crate) fn get(&self, key: &[u8]) -> Option<&V> {
-        if self.len() == 0 {
-            return None;
-        }
+        if self.len() == 0 { None } else { self.find(key) }
+    }
+
+    #[inline]
+    fn find(&self, key: &[u8]) -> Option<&V> {
         let bucket = self.buckets[bucket(key)];
         match self.position(bucket, key) {
             Some(at) => self.entries[at].as_ref().map(|(_, value)| value),

@@ -1,6 +1,7 @@
-//! Recognises a proposal that arrives twice, as an anti-replay window does.
+//! Recognises a proposal or an offer that arrives twice, as an anti-replay window does.
 //!
-//! A proposer applies its changes again if all owners have refused them (rule R39). So an owner must vote once: it must neither accept a
+//! A proposer applies its changes again if all owners have refused them (rule R39), and so does the coordinator of a write (rule R121).
+//! So an owner must vote once: it must neither accept a
 //! duplicate after a refusal, nor refuse a duplicate after an acceptance.
 
 use crate::{
@@ -9,7 +10,7 @@ use crate::{
     records::{slot::Slot, version::Record},
     time::hlc::Hlc,
 };
-use alloc::collections::VecDeque;
+use alloc::vec::Vec;
 
 /// How many proposals of each peer are remembered.
 const WINDOW: usize = 128;
@@ -18,7 +19,9 @@ const WINDOW: usize = 128;
 #[derive(Debug, Default)]
 struct PeerProposals {
     /// The number, the operation and the slot of each. Two shards of the peer may use the same number and operation.
-    latest: VecDeque<(u64, OpId, Slot)>,
+    latest: Vec<(u64, OpId, Slot)>,
+    /// How many have arrived. Once the window is full, each replaces the oldest.
+    count: usize,
     highest: u64,
 }
 
@@ -54,18 +57,19 @@ impl ReceivedProposals {
     }
 
     /// Notes a proposal. False: it has arrived before.
-    #[inline]
+    #[inline(always)]
     pub(super) fn is_new(&mut self, from: MemberNumber, op: OpId, slot: Slot, number: u64) -> bool {
-        let PeerProposals { latest, highest } = self.peers.entry(from).or_default();
+        let PeerProposals { latest, count, highest } = self.peers.entry(from).or_default();
         // Numbers mostly rise, so few proposals need the search.
         if number <= *highest && latest.contains(&(number, op, slot)) {
             return false;
         }
         *highest = number.max(*highest);
-        if latest.len() == WINDOW {
-            latest.pop_front();
+        match latest.get_mut(*count % WINDOW) {
+            Some(oldest) => *oldest = (number, op, slot),
+            None => latest.push((number, op, slot)),
         }
-        latest.push_back((number, op, slot));
+        *count = count.wrapping_add(1);
         true
     }
 }

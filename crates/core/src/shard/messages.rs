@@ -206,7 +206,7 @@ impl Machines {
     }
 
     /// Handles a [`Body::Overwrite`]. Its record holds nothing but the write, which the slow path joins like any other.
-    #[inline]
+    #[inline(always)]
     fn overwrite(
         &mut self,
         (from, op, terms): (MemberNumber, OpId, Terms),

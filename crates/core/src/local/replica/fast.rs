@@ -68,7 +68,13 @@ impl Overwrite {
         if matches!(over, [WITH_DIGEST | WITH_PROOF, ..]) || version != SlotVersion::of(slot, cx) {
             return cx.store_overwrite((slot, key), (over, change, record));
         }
-        cx.allows_fast(slot, key, RecordUse::Write(Record::time_of(record).ok_or(SlowReason::Record)?))?;
+        // This server still owns the slot: a new layout ends all fast operations.
+        let meta = cx.stored_meta(slot);
+        SlowReason::Record.unless(Record::time_of(record) > Some(meta.fence.max(meta.watermark)))?;
+        SlowReason::IncompleteSlot.unless(!cx.withholds(slot))?;
+        SlowReason::Proposal.unless(!cx.replica.acceptor.holds_proposal(slot, key))?;
+        SlowReason::Backpressure.unless(cx.admits().is_ok())?;
+        cx.allows_fast(slot, key, RecordUse::Local)?;
         crate::slow_assert!(cx.store.get_from_memory(slot, key).is_none_or(|it| it.0.starts_with(over)));
         let sums = cx.tree_changed(slot, key, 0, Item::default(), Item::of_leaf(change));
         Ok(cx.store.apply(slot, &[Mutation::Put { key, record, live: 0, sums: &sums }]))
@@ -207,7 +213,7 @@ impl Context<'_> {
     }
 
     /// Stores and acknowledges another server's overwrite. Equal records imply that an offer is acceptable.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn try_fast_overwrite(
         &mut self,
         sender: (MemberNumber, OpId, Terms),

@@ -26,7 +26,7 @@ pub(crate) struct Offers {
 
 impl Offers {
     /// Whether this server's record and proposals show all that a write of the key must be above.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn may_check(slot: Slot, key: &[u8], cx: &Context<'_>) -> bool {
         cx.undecided_keys(slot).is_some() && !NotedIntents::may_delay_read(slot, key, cx)
     }
@@ -66,7 +66,7 @@ impl Offers {
     }
 
     /// Whether this server has offered a write of the key, and has neither stored nor dropped it.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn is_open(key: &[u8], cx: &Context<'_>) -> bool {
         cx.replica.offers.dots.get(key).is_some()
     }

@@ -92,6 +92,7 @@ pub fn mint(record: &mut Record, input: MintInput<'_>) -> Result<Write, MintErro
 impl RecordHeader {
     /// Creates the plain write that [`mint()`] would create over the record, without `learned`. `None`: no counter
     /// is left.
+    #[inline(always)]
     pub(crate) fn mint(&self, input: MintInput<'_>) -> Option<Write> {
         let MintInput { key, me, meta, clock, residue, intent: _, payload, epoch } = input;
         let top = self.seen.top(me);

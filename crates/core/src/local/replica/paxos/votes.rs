@@ -336,6 +336,7 @@ impl Context<'_> {
     }
 
     /// The keys of a slot whose decision may be missing from the records. `None`: the stored proposals of the slot were not read yet.
+    #[inline(always)]
     pub(crate) fn undecided_keys(&self, slot: Slot) -> Option<impl Iterator<Item = &Bytes>> {
         let acceptor = &self.replica.acceptor;
         let is_read = match &acceptor.unread {

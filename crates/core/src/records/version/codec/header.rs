@@ -18,6 +18,7 @@ use core::ops::Range;
 struct Rest<'a>(&'a [u8]);
 
 impl Rest<'_> {
+    #[inline(always)]
     fn u8(&mut self) -> Option<u8> {
         let (first, rest) = self.0.split_first()?;
         self.0 = rest;
@@ -34,6 +35,7 @@ impl Rest<'_> {
         Some(value)
     }
 
+    #[inline(always)]
     fn skip_dots(&mut self) -> Option<()> {
         for _ in 0..self.u64()? {
             let head = self.u64()?;
@@ -48,6 +50,7 @@ impl Rest<'_> {
         Some(())
     }
 
+    #[inline(always)]
     fn skip_dot(&mut self) -> Option<()> {
         if self.u64()? & 1 != 0 {
             self.u64()?;
@@ -55,6 +58,7 @@ impl Rest<'_> {
         self.u64().map(drop)
     }
 
+    #[inline(always)]
     fn actor(&mut self, member: u64, later: bool) -> Option<Actor> {
         let incarnation = if later { u32::try_from(self.u64()?).ok()? } else { FIRST_INCARNATION };
         Some(Actor { member: MemberNumber(u32::try_from(member).ok()?), incarnation })
@@ -76,6 +80,7 @@ impl Rest<'_> {
         Some(dots)
     }
 
+    #[inline(always)]
     fn mark(&mut self, hi: Hlc) -> Option<Mark> {
         if self.u8()? == 0 {
             return Some(None);
@@ -86,6 +91,7 @@ impl Rest<'_> {
         Some(Some((Hlc(hi.0.wrapping_sub(self.u64()?)), dot)))
     }
 
+    #[inline(always)]
     fn skip_mark(&mut self) -> Option<()> {
         if self.u8()? != 0 {
             self.skip_dot()?;
