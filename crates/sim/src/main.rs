@@ -20,7 +20,8 @@ usage: cargo run -p clockwise-sim --example sim --
   --seed S       the first seed (default 1)
   --profile NAME calm, network, crash, clock, layout, members, data-centres, everything, stand-in, decide, long,
                  deletes, rot, storm, apps-three, apps-five, apps-healthy, apps-restarts;
-                 defaults-healthy, defaults-faults, defaults-clocks, defaults-layout or defaults-storm;
+                 defaults-healthy, defaults-faults, defaults-clocks, defaults-layout, defaults-storm
+                 or defaults-races;
                  batches-healthy, batches-three, batches-five, batches-layout, batches-deletes, batches-storm
                  or batches-members;
                  commands-healthy, commands-three, commands-five, commands-slow or commands-members;

@@ -28,7 +28,7 @@ fn catch_by_seed(bug: Bug) {
 }
 
 /// How many bugs the seeds catch. Each has a test below.
-const BY_SEEDS: usize = 32;
+const BY_SEEDS: usize = 30;
 
 /// The effort to catch each bug: operations and virtual milliseconds.
 static CAUGHT: Mutex<Vec<(u64, u64)>> = Mutex::new(Vec::new());
@@ -76,12 +76,6 @@ fn last_write_wins() {
 #[ignore = "long: runs seeds until one finds the bug"]
 fn context_ignored() {
     catch_by_seed(Bug::ContextIgnored);
-}
-
-#[test]
-#[ignore = "long: runs seeds until one finds the bug"]
-fn no_second_round() {
-    catch_by_seed(Bug::NoSecondRound);
 }
 
 #[test]
@@ -188,12 +182,6 @@ fn late_changes_answered() {
 
 #[test]
 #[ignore = "long: runs seeds until one finds the bug"]
-fn second_round_unchecked() {
-    catch_by_seed(Bug::SecondRoundUnchecked);
-}
-
-#[test]
-#[ignore = "long: runs seeds until one finds the bug"]
 fn decided_value_deleted_plainly() {
     catch_by_seed(Bug::DecidedValueDeletedPlainly);
 }
@@ -243,6 +231,22 @@ fn catch_by_checker(bug: Bug, checker: &str) {
 #[ignore = "long: runs seeds until one finds the bug"]
 fn the_seeds_of_the_default_levels_find_an_expired_key_that_returns() {
     catch_by_checker(Bug::ExpiryUndecided, "linearizable");
+}
+
+/// The other two need rarer events, and have scenes in `core/tests/coordinator/offers`.
+#[test]
+#[ignore = "long: runs seeds until one finds each bug"]
+fn seeds_find_the_mistakes_of_offers() {
+    let is_rare = |bug: &Bug| matches!(bug, Bug::OfferStoredAtDeadline | Bug::OfferIgnoresProposal);
+    for bug in Bug::OF_OFFERS.into_iter().filter(|bug| !is_rare(bug)) {
+        let found = catch(bug, 1).unwrap_or_else(|| panic!("{bug:?}: no seed finds it")).report;
+        assert!(
+            ["linearizable", "pipeline"].contains(&found.violations[0].checker),
+            "{:?}",
+            found.violations
+        );
+        println!("{bug:?}: seed {}", found.seed);
+    }
 }
 
 #[test]

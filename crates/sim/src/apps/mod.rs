@@ -35,6 +35,8 @@ use std::collections::BTreeSet;
 pub struct Workload {
     /// Whether some `SET`s, `GET`s and `DEL`s are commands with a second key of the slot, and so run in batches.
     pub shares_slots: bool,
+    /// Whether clients only race for the mixed keys, mostly with `SET` and `GET`.
+    pub races: bool,
     /// What goes wrong in the cluster.
     pub health: Health,
     /// How often clients take a lock, count on a hot key, count on many keys, issue a token, watch a key, send a
@@ -131,7 +133,10 @@ impl CallSource for Applications {
             None if !who.held.is_empty() => std::mem::take(&mut who.held),
             None => loop {
                 let last = who.last.take().map(|number| (number as u64, &self.calls[number]));
-                let mut steps = who.program.next(last, &self.workload.weights, &mut self.keys, rng);
+                let mut steps = match self.workload.races {
+                    true => program::race(&mut self.keys, rng),
+                    false => who.program.next(last, &self.workload.weights, &mut self.keys, rng),
+                };
                 // The checker counts an expiry as one more call.
                 let calls = |step: &PlannedCall| 1 + usize::from(step.command.ttl_ms().is_some());
                 steps.retain(|step| self.keys.admit(step.key, calls(step)));

@@ -186,6 +186,16 @@ fn mixed(key: usize, rng: &mut Rng) -> Vec<PlannedCall> {
     vec![step(key, commands[weighted(rng, &[8, 4, 6, 1, 3, 1, 2, 3, 2])].clone())]
 }
 
+/// A read, a write or a pipeline of writes. An append shows which value it has found.
+pub fn race(keys: &mut KeyPools, rng: &mut Rng) -> Vec<PlannedCall> {
+    use Command::{Append, Del, Get, Set};
+    let key = keys.any(Pool::Mixed, rng);
+    let command = [Get, Set, Append, Del][weighted(rng, &[28, 10, 2, 1])].clone();
+    let count = if command == Set && chance(rng, 200) { rng.usize(2..=3) } else { 1 };
+    let padding = if command == Set && chance(rng, 50) { any_size(rng) } else { 0 };
+    vec![PlannedCall { padding, apart: count == 1 && rng.bool(), ..step(key, command) }; count]
+}
+
 /// Sets an expiry that is shorter or longer than the pauses between calls, or reads.
 fn expiring(key: usize, rng: &mut Rng) -> Vec<PlannedCall> {
     let ttl_ms = [1, 10, 40, 200][rng.usize(..4)];

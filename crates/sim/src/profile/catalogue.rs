@@ -58,6 +58,8 @@ pub enum Profile {
     DefaultsLayout,
     /// Like `DefaultsFaults`, under all kinds of faults together.
     DefaultsStorm,
+    /// Writes and reads race on a few keys at the default levels, while links are slow or servers lose their power.
+    DefaultsRaces,
     /// Batches and large collections, and no fault: no outcome may be unknown.
     BatchesHealthy,
     /// Batches on three servers, under faults of servers and links.
@@ -102,9 +104,8 @@ pub enum Profile {
     NamespacesFrozen,
 }
 
-/// How many seeds of each profile the tests run, from 1 on. `clock` has many because few of its seeds need
-/// the second round of a plain write.
-pub const TESTED: [(Profile, u64); 45] = [
+/// How many seeds of each profile the tests run, from 1 on. `clock` has many because owners decline an offer in few of its seeds.
+pub const TESTED: [(Profile, u64); 46] = [
     (Profile::Calm, 30),
     (Profile::Network, 100),
     (Profile::Crash, 100),
@@ -129,6 +130,7 @@ pub const TESTED: [(Profile, u64); 45] = [
     (Profile::DefaultsClocks, 60),
     (Profile::DefaultsLayout, 40),
     (Profile::DefaultsStorm, 20),
+    (Profile::DefaultsRaces, 100),
     (Profile::BatchesHealthy, 30),
     (Profile::BatchesThree, 100),
     (Profile::BatchesFive, 30),
@@ -269,6 +271,7 @@ impl Profile {
             Profile::DefaultsClocks => "defaults-clocks",
             Profile::DefaultsLayout => "defaults-layout",
             Profile::DefaultsStorm => "defaults-storm",
+            Profile::DefaultsRaces => "defaults-races",
             Profile::BatchesHealthy => "batches-healthy",
             Profile::BatchesThree => "batches-three",
             Profile::BatchesFive => "batches-five",

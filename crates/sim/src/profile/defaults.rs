@@ -1,12 +1,16 @@
 //! The plans of the profiles whose clients are applications at the default levels.
 
-use super::{Profile, RunPlan, faults::FaultKind};
+use super::{
+    Profile, RunPlan,
+    faults::{FaultKind, POWER_CUTS, weights},
+};
 use crate::{
     apps::{WORKS, Workload},
     network::Style,
     random::{chance, stream},
 };
 use clockwise_core::shard::Capacity;
+use fastrand::Rng;
 
 /// The weight of the keys that get all kinds of writes. They are about half of the work.
 const MIXED_WEIGHT: u32 = 48;
@@ -15,6 +19,9 @@ const MIXED_WEIGHT: u32 = 48;
 pub fn plan(base: RunPlan) -> RunPlan {
     let Some(workload) = base.apps else { return base };
     let mut rng = stream(base.seed, "defaults", 0);
+    if base.profile == Profile::DefaultsRaces {
+        return races(base, workload, &mut rng);
+    }
     let servers = [3, 3, 3, 4, 5, 5, 6, 7, 8, 9][rng.usize(..10)];
     let changes_layout = base.profile == Profile::DefaultsLayout;
     let servers = if changes_layout { servers.max(5) } else { servers };
@@ -38,6 +45,33 @@ pub fn plan(base: RunPlan) -> RunPlan {
         beyond_per_mille: if base.profile == Profile::DefaultsClocks { 600 } else { 100 },
         anti_entropy: base.anti_entropy || base.profile == Profile::DefaultsStorm,
         capacity: if shares_slots { Capacity::default() } else { base.capacity },
+        ..base
+    }
+}
+
+/// An owner declines an offer only if the coordinator has missed a write, and its clock is behind. So links are slow again and again.
+/// In a fifth of the seeds syncs are slow instead, and servers lose their power.
+fn races(base: RunPlan, workload: Workload, rng: &mut Rng) -> RunPlan {
+    let (servers, cuts_power) = ([3, 3, 3, 3, 4, 5][rng.usize(..6)], base.seed.is_multiple_of(5));
+    RunPlan {
+        apps: Some(Workload { races: true, shares_slots: chance(rng, 200), ..workload }),
+        shards: vec![1; servers],
+        replicas: if servers == 5 && rng.bool() { 5 } else { 3 },
+        style: Style {
+            delay_high_us: [500, 3_000][rng.usize(..2)],
+            straggle_per_mille: [10, 50, 150][rng.usize(..3)],
+            budget: 512,
+            answer_budget: 256,
+            ..base.style
+        },
+        weights: weights(if cuts_power { POWER_CUTS } else { base.profile.faults() }),
+        clients: if cuts_power { 12 } else { 24 },
+        operations: 3 * base.operations,
+        think_us: if cuts_power { 10_000 } else { [20_000, 40_000, 100_000][rng.usize(..3)] },
+        gap_us: if cuts_power { 600_000 } else { [300_000, 600_000][rng.usize(..2)] },
+        sync_us: if cuts_power { (4_000, 40_000) } else { base.sync_us },
+        skew_us: 250_000,
+        capacity: Capacity::default(),
         ..base
     }
 }

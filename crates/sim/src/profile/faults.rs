@@ -138,6 +138,7 @@ impl Profile {
             Profile::AppsThree | Profile::BatchesThree => &APPS[..APPS.len() - OF_MORE_SERVERS],
             Profile::AppsFive | Profile::DefaultsFaults | Profile::BatchesFive => APPS,
             Profile::DefaultsClocks => CLOCKS,
+            Profile::DefaultsRaces => RACES,
             Profile::BatchesLayout => LAYOUT_AND_LOST_DISK,
             Profile::AppsHealthy
             | Profile::DefaultsHealthy
@@ -229,6 +230,20 @@ const CLOCKS: &[(FaultKind, u32)] = &[
     (FaultKind::Lag, 3),
     (FaultKind::Operators, 2),
 ];
+
+/// Owners get writes and answers late.
+const RACES: &[(FaultKind, u32)] = &[
+    (FaultKind::Slow, 10),
+    (FaultKind::Lag, 10),
+    (FaultKind::OneWay, 2),
+    (FaultKind::Reset, 1),
+    (FaultKind::Jump, 3),
+    (FaultKind::Restart, 1),
+];
+
+/// Owners lose what they have not synced.
+pub const POWER_CUTS: &[(FaultKind, u32)] =
+    &[(FaultKind::SlowDisk, 1), (FaultKind::Power, 1), (FaultKind::PowerSome, 1), (FaultKind::PowerAll, 1)];
 
 /// Commands lose their server or their majority between two requests.
 const COMMANDS: &[(FaultKind, u32)] = &[

@@ -20,21 +20,20 @@ fn slow_after_fast(bug: Bug, level: Level) -> (u64, u64, Vec<u64>) {
 }
 
 #[test]
-fn a_beaten_write_gets_a_second_round() {
+fn a_declined_write_is_minted_again() {
     let (_, second, read) = slow_after_fast(Bug::None, QUORUM);
     assert_eq!(read, [second]);
 }
 
 #[test]
-fn without_a_second_round_a_beaten_write_would_lose() {
-    let (first, _, read) = slow_after_fast(Bug::NoSecondRound, QUORUM);
+fn without_an_offer_a_beaten_write_would_lose() {
+    let (first, _, read) = slow_after_fast(Bug::MarkNotAsked, QUORUM);
     assert_eq!(read, [first]);
 }
 
 #[test]
-fn a_second_round_does_not_bring_back_what_was_overwritten() {
-    // A seed found this: a beaten write waits for its acknowledgement. Meanwhile a later write through the same server
-    // replaces it there and completes, and other writes follow. Then the first write gets its second round.
+fn a_declined_write_does_not_bring_back_what_was_overwritten() {
+    // A beaten write waits for its verdicts, with a later write of its server behind it. Meanwhile another write completes.
     let mut lab = Lab::new(3, Bug::None);
     lab.skew_ms(1, 250);
     lab.skew_ms(2, -240);
@@ -68,8 +67,8 @@ fn a_second_round_does_not_bring_back_what_was_overwritten() {
 }
 
 #[test]
-fn a_strict_write_needs_no_second_round() {
-    let (_, second, read) = slow_after_fast(Bug::NoSecondRound, STRICT);
+fn a_strict_write_wins_too() {
+    let (_, second, read) = slow_after_fast(Bug::None, STRICT);
     assert_eq!(read, [second]);
 }
 
