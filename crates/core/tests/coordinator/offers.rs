@@ -11,7 +11,7 @@ use super::{
 use clockwise_core::{
     bug::Bug,
     limits::HEDGE_MS,
-    protocol::message::{Body, Terms, WriteVerdict},
+    protocol::message::{Body, WriteVerdict},
     protocol::outbox::Event,
     protocol::request::{Basis, Detail, Level, Op, Outcome, Rejected, Ticket},
     records::{slot::Slot, storage::Refusal, version::Record},

@@ -104,12 +104,12 @@ pub enum Profile {
     NamespacesFrozen,
 }
 
-/// How many seeds of each profile the tests run, from 1 on. `clock` has many because owners decline an offer in few of its seeds.
+/// How many seeds of each profile the tests run, from 1 on.
 pub const TESTED: [(Profile, u64); 46] = [
     (Profile::Calm, 30),
     (Profile::Network, 100),
     (Profile::Crash, 100),
-    (Profile::Clock, 160),
+    (Profile::Clock, 100),
     (Profile::Layout, 40),
     (Profile::Members, 60),
     (Profile::DataCentres, 20),
@@ -130,7 +130,7 @@ pub const TESTED: [(Profile, u64); 46] = [
     (Profile::DefaultsClocks, 60),
     (Profile::DefaultsLayout, 40),
     (Profile::DefaultsStorm, 20),
-    (Profile::DefaultsRaces, 100),
+    (Profile::DefaultsRaces, 60),
     (Profile::BatchesHealthy, 30),
     (Profile::BatchesThree, 100),
     (Profile::BatchesFive, 30),

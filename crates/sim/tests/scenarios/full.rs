@@ -12,7 +12,8 @@ fn a_burst_over_full_links_is_slow_but_completes() {
     // With five servers some writes are forwarded to an owner first.
     for servers in [3, 5] {
         let mut plan = RunPlan::quiet(servers, Bug::None);
-        plan.style.budget = 3;
+        // As on real links, answers have more room. Nobody sends a lost answer again.
+        (plan.style.budget, plan.style.answer_budget) = (3, 24);
         let mut lab = Lab::planned(plan);
         let writes: Vec<u64> = (0..24)
             .map(|number| {

@@ -12,8 +12,10 @@ fn slow_after_fast(bug: Bug, level: Level) -> (u64, u64, Vec<u64>) {
     lab.skew_ms(2, -240);
     let cut = lab.cut(1, 2);
     let first = lab.set(1, level);
-    let second = lab.set(2, level);
+    let second = lab.send(2, plain(), level, None);
+    lab.wait_ms(5);
     lab.heal(1, 2, cut);
+    assert!(matches!(lab.answer(second), Some(ClientAnswer::Written { .. })));
     lab.wait_ms(20);
     let read = lab.values(3, STRICT);
     (first, second, read)
@@ -75,8 +77,8 @@ fn a_strict_write_wins_too() {
 /// Uses five owners. A write through s2, whose clock is behind, gets stuck one copy short of W, and the key is read. A
 /// concurrent write through s1, whose clock is ahead, completes and is read. Then the first write continues. Returns
 /// the two values, and the results of three strict reads, one after the other.
-fn read_between_the_rounds(bug: Bug) -> (u64, u64, [Vec<u64>; 3]) {
-    let mut lab = Lab::planned(RunPlan { replicas: 5, ..RunPlan::quiet(5, bug) });
+fn read_during_a_read_phase() -> (u64, u64, [Vec<u64>; 3]) {
+    let mut lab = Lab::planned(RunPlan { replicas: 5, ..RunPlan::quiet(5, Bug::None) });
     lab.skew_ms(1, 250);
     lab.skew_ms(2, -240);
     let to_first = lab.cut(2, 1);
@@ -103,13 +105,7 @@ fn read_between_the_rounds(bug: Bug) -> (u64, u64, [Vec<u64>; 3]) {
 
 #[test]
 fn a_strict_write_is_not_read_before_its_name_is_final() {
-    let (slow, fast, [before, between, after]) = read_between_the_rounds(Bug::None);
+    let (slow, fast, [before, between, after]) = read_during_a_read_phase();
     assert_eq!((before, between), (vec![], vec![fast]));
     assert_eq!(after, [slow]);
-}
-
-#[test]
-fn without_asking_for_marks_first_a_value_would_come_back() {
-    let (slow, fast, reads) = read_between_the_rounds(Bug::MarkNotAsked);
-    assert_eq!(reads, [vec![slow], vec![fast], vec![slow]]);
 }

@@ -56,7 +56,7 @@ const EXCEPTIONS: [(&str, &str); 5] = [
     ("snapshots", "a backup lists the digests of all keys, also an incremental one"),
     ("hints", "a stand-in has nothing of a slot but its hints"),
     ("coordinator", "it serves commands, which have their own cases"),
-    ("layouts drain detector fitness proposals ready", "they use no stored data"),
+    ("layouts drain detector fitness ready received", "they use no stored data"),
 ];
 
 struct Filled {

@@ -215,9 +215,12 @@ fn a_server_proposes_only_after_its_resync_or_rebuild() {
 fn where_all_are_unfit_the_first_owner_does_the_work() {
     let mut scene = FitnessScene::new([1; 3]);
     (0..3).for_each(|owner| scene.begin(owner, LastingFault::Disk(Hang::Writes)));
-    let sharded =
-        ProbeTarget { server: 0, namespace: None, level: Level::SLOPPY, slots: (Slot::FIRST, Slot::LAST) };
-    scene.cluster.calls.send(&mut scene.cluster.world, sharded, "SET waits 1");
+    // A coordinator writes to its own disk only after another owner has answered.
+    for server in [0, 1] {
+        let sharded =
+            ProbeTarget { server, namespace: None, level: Level::SLOPPY, slots: (Slot::FIRST, Slot::LAST) };
+        scene.cluster.calls.send(&mut scene.cluster.world, sharded, &format!("SET waits{server} 1"));
+    }
     scene.wait(13_000);
     (0..3).for_each(|owner| scene.end(owner));
     scene.work(1_000);

@@ -46,10 +46,9 @@ fn a_delete_of_several_keys_that_finds_nothing_leaves_a_concurrent_set() {
     let [proposer, other, writer] = [0, 1, 2].map(|at| owners[at].0 as usize);
     let op = Op::Set { basis: Basis::Plain, value: "5".into(), expires_ms: None };
     let set = Request { key: "k".into(), op, level: Level::DEFAULT, timeout_ms: 1_000 };
-    race.lab.world.request_arrives(writer - 1, 1_000, set, None);
-    // The questions of its read phase arrive, and the write is late.
-    race.lab.world.run_for(300);
+    // The offer is late.
     let cuts = [proposer, other].map(|to| (to, race.lab.cut(writer, to)));
+    race.lab.world.request_arrives(writer - 1, 1_000, set, None);
     race.lab.wait_ms(5);
     assert_eq!(race.send(proposer, "DEL k {k}other"), "0");
     cuts.into_iter().for_each(|(to, cut)| race.lab.heal(writer, to, cut));
