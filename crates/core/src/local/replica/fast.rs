@@ -7,9 +7,7 @@
 //!
 //! [`Context::fast_record`] is the guard. After a [`SlowReason`] nothing has changed, and the caller takes the slow path.
 
-use super::{
-    Context, KnownFlushes, NotedIntents, Offers, SlowReason, batch::SlotVersion, record::SCRATCH_BYTES,
-};
+use super::{Context, KnownFlushes, NotedIntents, Offers, SlowReason, record::SCRATCH_BYTES};
 use crate::{
     base::copies::Copies,
     base::ids::{Lsn, MemberNumber},
@@ -57,15 +55,15 @@ impl Overwrite {
         (&self.over, self.change, &self.record)
     }
 
-    /// Stores an overwrite that this server has computed under this version of the slot. While that lasts, the old record is the same.
+    /// Stores an overwrite that this server has computed. `is_unchanged`: no record of the slot has changed since then.
     #[inline]
     pub(crate) fn store_own(
         (slot, key): (Slot, &[u8]),
         (over, change, record): (&[u8], u128, &[u8]),
-        version: SlotVersion,
+        is_unchanged: bool,
         cx: &mut Context<'_>,
     ) -> Result<Lsn, SlowReason> {
-        if matches!(over, [WITH_DIGEST | WITH_PROOF, ..]) || version != SlotVersion::of(slot, cx) {
+        if matches!(over, [WITH_DIGEST | WITH_PROOF, ..]) || !is_unchanged {
             return cx.store_overwrite((slot, key), (over, change, record));
         }
         // This server still owns the slot: a new layout ends all fast operations.

@@ -8,7 +8,7 @@ use super::{ClientRequest, are_live};
 use crate::{
     base::ids::MemberNumber,
     bug::Bug,
-    local::replica::{Context, Offers, Overwrite},
+    local::replica::{Context, Offers, Overwrite, batch::SlotVersion},
     protocol::message::{Body, OpId, Stamp},
     protocol::request::{Ack, FastKind, FastOutcome},
     protocol::task::Waiter,
@@ -65,7 +65,9 @@ impl Operations {
         if !fast.others.contains(&from) {
             return false;
         }
-        let Ok(lsn) = Overwrite::store_own((*slot, key), (over, change, &fast.record), version, cx) else {
+        let is_unchanged = version == SlotVersion::of(*slot, cx);
+        let Ok(lsn) = Overwrite::store_own((*slot, key), (over, change, &fast.record), is_unchanged, cx)
+        else {
             return false;
         };
         Offers::close(key, cx);
