@@ -51,7 +51,7 @@ fn server() -> (Server, SimDisk) {
 fn is_at_hand(server: &mut Server, number: u32) -> bool {
     let (slot, key) = place(number);
     let found = server.engines[0].get_from_memory(slot, &key);
-    found.inspect(|found| assert_eq!(*found, record(number))).is_some()
+    found.inspect(|(found, _)| assert_eq!(*found, record(number))).is_some()
 }
 
 /// Looks up keys, each in a step of its own. Returns how many of the lookups have read from a file.
@@ -187,7 +187,7 @@ fn expected_keys_get_the_same_answers() {
         server.flush();
         for number in numbers {
             let (slot, key) = place(number);
-            let found = server.engines[0].get_from_memory(slot, &key).expect("the page cache has it");
+            let (found, _) = server.engines[0].get_from_memory(slot, &key).expect("the page cache has it");
             assert_eq!(found, if number < KEYS { record(number) } else { Vec::new() });
         }
     }

@@ -29,7 +29,7 @@ fn server() -> Server {
     put(&mut server, SLOT, "key", 1);
     fill_log(&mut server);
     assert_eq!(
-        server.engines[0].get_from_memory(SLOT, b"key"),
+        server.engines[0].get_from_memory(SLOT, b"key").map(|(record, _)| record),
         Some(vec![1; 400].into()),
         "it needs no disk"
     );
