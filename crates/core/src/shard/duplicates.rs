@@ -9,7 +9,7 @@ use crate::{
     records::{slot::Slot, version::Record},
     time::hlc::Hlc,
 };
-use alloc::collections::VecDeque;
+use alloc::vec::Vec;
 
 /// How many offers of each peer are remembered.
 const WINDOW: usize = 128;
@@ -18,7 +18,9 @@ const WINDOW: usize = 128;
 #[derive(Debug, Default)]
 struct PeerOffers {
     /// The number, the operation and the slot of each. Two shards of the peer may use the same number and operation.
-    latest: VecDeque<(u64, OpId, Slot)>,
+    latest: Vec<(u64, OpId, Slot)>,
+    /// How many have arrived. Once the window is full, each replaces the oldest.
+    count: usize,
     highest: u64,
 }
 
@@ -56,16 +58,17 @@ impl ReceivedOffers {
     /// Notes an offer. False: it has arrived before.
     #[inline]
     fn is_new(&mut self, from: MemberNumber, op: OpId, slot: Slot, number: u64) -> bool {
-        let PeerOffers { latest, highest } = self.peers.entry(from).or_default();
+        let PeerOffers { latest, count, highest } = self.peers.entry(from).or_default();
         // Numbers mostly rise, so few offers need the search.
         if number <= *highest && latest.contains(&(number, op, slot)) {
             return false;
         }
         *highest = number.max(*highest);
-        if latest.len() == WINDOW {
-            latest.pop_front();
+        match latest.get_mut(*count % WINDOW) {
+            Some(oldest) => *oldest = (number, op, slot),
+            None => latest.push((number, op, slot)),
         }
-        latest.push_back((number, op, slot));
+        *count = count.wrapping_add(1);
         true
     }
 }

@@ -12,29 +12,30 @@ fn slow_after_fast(bug: Bug, level: Level) -> (u64, u64, Vec<u64>) {
     lab.skew_ms(2, -240);
     let cut = lab.cut(1, 2);
     let first = lab.set(1, level);
-    let second = lab.set(2, level);
+    let second = lab.send(2, plain(), level, None);
+    lab.wait_ms(5);
     lab.heal(1, 2, cut);
+    assert!(matches!(lab.answer(second), Some(ClientAnswer::Written { .. })));
     lab.wait_ms(20);
     let read = lab.values(3, STRICT);
     (first, second, read)
 }
 
 #[test]
-fn a_beaten_write_gets_a_second_round() {
+fn a_declined_write_is_minted_again() {
     let (_, second, read) = slow_after_fast(Bug::None, QUORUM);
     assert_eq!(read, [second]);
 }
 
 #[test]
-fn without_a_second_round_a_beaten_write_would_lose() {
-    let (first, _, read) = slow_after_fast(Bug::NoSecondRound, QUORUM);
+fn without_an_offer_a_beaten_write_would_lose() {
+    let (first, _, read) = slow_after_fast(Bug::MarkNotAsked, QUORUM);
     assert_eq!(read, [first]);
 }
 
 #[test]
-fn a_second_round_does_not_bring_back_what_was_overwritten() {
-    // A seed found this: a beaten write waits for its acknowledgement. Meanwhile a later write through the same server
-    // replaces it there and completes, and other writes follow. Then the first write gets its second round.
+fn a_declined_write_does_not_bring_back_what_was_overwritten() {
+    // A beaten write waits for its verdicts, with a later write of its server behind it. Meanwhile another write completes.
     let mut lab = Lab::new(3, Bug::None);
     lab.skew_ms(1, 250);
     lab.skew_ms(2, -240);
@@ -68,16 +69,16 @@ fn a_second_round_does_not_bring_back_what_was_overwritten() {
 }
 
 #[test]
-fn a_strict_write_needs_no_second_round() {
-    let (_, second, read) = slow_after_fast(Bug::NoSecondRound, STRICT);
+fn a_strict_write_wins_too() {
+    let (_, second, read) = slow_after_fast(Bug::None, STRICT);
     assert_eq!(read, [second]);
 }
 
 /// Uses five owners. A write through s2, whose clock is behind, gets stuck one copy short of W, and the key is read. A
 /// concurrent write through s1, whose clock is ahead, completes and is read. Then the first write continues. Returns
 /// the two values, and the results of three strict reads, one after the other.
-fn read_between_the_rounds(bug: Bug) -> (u64, u64, [Vec<u64>; 3]) {
-    let mut lab = Lab::planned(RunPlan { replicas: 5, ..RunPlan::quiet(5, bug) });
+fn read_during_a_read_phase() -> (u64, u64, [Vec<u64>; 3]) {
+    let mut lab = Lab::planned(RunPlan { replicas: 5, ..RunPlan::quiet(5, Bug::None) });
     lab.skew_ms(1, 250);
     lab.skew_ms(2, -240);
     let to_first = lab.cut(2, 1);
@@ -104,13 +105,7 @@ fn read_between_the_rounds(bug: Bug) -> (u64, u64, [Vec<u64>; 3]) {
 
 #[test]
 fn a_strict_write_is_not_read_before_its_name_is_final() {
-    let (slow, fast, [before, between, after]) = read_between_the_rounds(Bug::None);
+    let (slow, fast, [before, between, after]) = read_during_a_read_phase();
     assert_eq!((before, between), (vec![], vec![fast]));
     assert_eq!(after, [slow]);
-}
-
-#[test]
-fn without_asking_for_marks_first_a_value_would_come_back() {
-    let (slow, fast, reads) = read_between_the_rounds(Bug::MarkNotAsked);
-    assert_eq!(reads, [vec![slow], vec![fast], vec![slow]]);
 }

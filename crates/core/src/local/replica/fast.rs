@@ -7,9 +7,7 @@
 //!
 //! [`Context::fast_record`] is the guard. After a [`SlowReason`] nothing has changed, and the caller takes the slow path.
 
-use super::{
-    Context, KnownFlushes, NotedIntents, Offers, SlowReason, batch::SlotVersion, record::SCRATCH_BYTES,
-};
+use super::{Context, KnownFlushes, NotedIntents, Offers, SlowReason, record::SCRATCH_BYTES};
 use crate::{
     base::copies::Copies,
     base::ids::{Lsn, MemberNumber},
@@ -57,18 +55,24 @@ impl Overwrite {
         (&self.over, self.change, &self.record)
     }
 
-    /// Stores an overwrite that this server has computed under this version of the slot. While that lasts, the old record is the same.
+    /// Stores an overwrite that this server has computed. `is_unchanged`: no record of the slot has changed since then.
     #[inline]
     pub(crate) fn store_own(
         (slot, key): (Slot, &[u8]),
         (over, change, record): (&[u8], u128, &[u8]),
-        version: SlotVersion,
+        is_unchanged: bool,
         cx: &mut Context<'_>,
     ) -> Result<Lsn, SlowReason> {
-        if matches!(over, [WITH_DIGEST | WITH_PROOF, ..]) || version != SlotVersion::of(slot, cx) {
+        if matches!(over, [WITH_DIGEST | WITH_PROOF, ..]) || !is_unchanged {
             return cx.store_overwrite((slot, key), (over, change, record));
         }
-        cx.allows_fast(slot, key, RecordUse::Write(Record::time_of(record).ok_or(SlowReason::Record)?))?;
+        // This server still owns the slot: a new layout ends all fast operations.
+        let meta = cx.stored_meta(slot);
+        SlowReason::Record.unless(Record::time_of(record) > Some(meta.fence.max(meta.watermark)))?;
+        SlowReason::IncompleteSlot.unless(!cx.withholds(slot))?;
+        SlowReason::Proposal.unless(!cx.replica.acceptor.holds_proposal(slot, key))?;
+        SlowReason::Backpressure.unless(cx.admits().is_ok())?;
+        cx.allows_fast(slot, key, RecordUse::Local)?;
         crate::slow_assert!(cx.store.get_from_memory(slot, key).is_none_or(|it| it.0.starts_with(over)));
         let sums = cx.tree_changed(slot, key, 0, Item::default(), Item::of_leaf(change));
         Ok(cx.store.apply(slot, &[Mutation::Put { key, record, live: 0, sums: &sums }]))
@@ -207,7 +211,7 @@ impl Context<'_> {
     }
 
     /// Stores and acknowledges another server's overwrite. Equal records imply that an offer is acceptable.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn try_fast_overwrite(
         &mut self,
         sender: (MemberNumber, OpId, Terms),
