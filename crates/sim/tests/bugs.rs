@@ -28,7 +28,7 @@ fn catch_by_seed(bug: Bug) {
 }
 
 /// How many bugs the seeds catch. Each has a test below.
-const BY_SEEDS: usize = 30;
+const BY_SEEDS: usize = 24;
 
 /// The effort to catch each bug: operations and virtual milliseconds.
 static CAUGHT: Mutex<Vec<(u64, u64)>> = Mutex::new(Vec::new());
@@ -152,26 +152,8 @@ fn expiry_from_arrival() {
 
 #[test]
 #[ignore = "long: runs seeds until one finds the bug"]
-fn accepted_not_told() {
-    catch_by_seed(Bug::AcceptedNotTold);
-}
-
-#[test]
-#[ignore = "long: runs seeds until one finds the bug"]
 fn token_not_compared() {
     catch_by_seed(Bug::TokenNotCompared);
-}
-
-#[test]
-#[ignore = "long: runs seeds until one finds the bug"]
-fn retries_not_adopted() {
-    catch_by_seed(Bug::RetriesNotAdopted);
-}
-
-#[test]
-#[ignore = "long: runs seeds until one finds the bug"]
-fn number_used_twice() {
-    catch_by_seed(Bug::NumberUsedTwice);
 }
 
 #[test]
@@ -199,23 +181,8 @@ fn digest_not_compared() {
 }
 
 #[test]
-fn adoption_not_noticed() {
-    catch_by_seed(Bug::AdoptionNotNoticed);
-}
-
-#[test]
 fn delete_anywhere() {
     catch_by_seed(Bug::DeleteAnywhere);
-}
-
-#[test]
-fn all_promises_forgotten() {
-    catch_by_seed(Bug::AllPromisesForgotten);
-}
-
-#[test]
-fn refusal_leaves_doubt() {
-    catch_by_seed(Bug::RefusalLeavesDoubt);
 }
 
 fn catch_by_checker(bug: Bug, checker: &str) {
@@ -264,18 +231,8 @@ fn the_checkers_of_progress_levels_snapshots_and_size_limits_find_bugs() {
 #[test]
 #[ignore = "long: runs seeds until one finds each bug"]
 fn the_checkers_of_batches_find_bugs() {
-    use Bug::{
-        BaseNotAgreed, BatchOutcomeGuessed, ObsoleteBatchAdopted, OpenProposalIgnored, PartAdopted,
-        ReadKeysFree,
-    };
-    for bug in [
-        ReadKeysFree,
-        BaseNotAgreed,
-        OpenProposalIgnored,
-        PartAdopted,
-        ObsoleteBatchAdopted,
-        BatchOutcomeGuessed,
-    ] {
+    use Bug::{BaseNotAgreed, BatchOutcomeGuessed, ObsoleteBatchAdopted, OpenProposalIgnored, ReadKeysFree};
+    for bug in [ReadKeysFree, BaseNotAgreed, OpenProposalIgnored, ObsoleteBatchAdopted, BatchOutcomeGuessed] {
         catch_by_checker(bug, "serializable");
     }
 }

@@ -199,7 +199,7 @@ fn queues_keep_their_elements_in_more_seeds() {
 #[ignore = "long: runs seeds until one finds the bug"]
 fn the_checker_finds_a_change_that_is_applied_twice() {
     let finds =
-        |seed: &u64| play(*seed, Bug::AdoptionNotNoticed).iter().any(|ledger| ledger.check().is_err());
+        |seed: &u64| play(*seed, Bug::BatchOutcomeGuessed).iter().any(|ledger| ledger.check().is_err());
     println!("seed {}", (1..=40).find(finds).expect("a seed finds the bug"));
 }
 

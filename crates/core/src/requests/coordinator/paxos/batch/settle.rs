@@ -280,7 +280,7 @@ impl Proposer<'_> {
         if job.is_unchecked() && !bug.is(Bug::UncheckedBatchAdopted) {
             return self.rule_out(job, batch, cx);
         }
-        let has_base = spread_base(slot, batch, &reports, cx) || bug.is(Bug::BaseNotSpread);
+        let has_base = bug.is(Bug::BaseNotSpread) || spread_base(slot, batch, &reports, cx);
         let Some(clock) = cx.clock.mint(cx.now).filter(|_| has_base) else {
             return self.settle_later(job, subject, cx);
         };
