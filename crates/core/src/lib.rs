@@ -27,7 +27,10 @@
 //! | [`changes`] | Read-modify-writes as data, and the records that they store beside plain values |
 //! | [`membership`] | Which servers belong to the cluster, and which of them are up |
 //! | [`local`] | The data that this server holds: its replicas, and hints for other servers |
-//! | [`requests`] | The coordination of clients' requests: quorums, Paxos, listings and snapshots |
+//! | `operations` | The requests in flight, and the roles of the servers in them |
+//! | `consensus` | Paxos: the proposer and the acceptor |
+//! | `listing` | Pages and counts of keys, and `explain` |
+//! | [`requests`] | The entry of every request; plain reads and writes with quorums; snapshots |
 //! | [`repair`] | Background work between owners: anti-entropy, rebuilds, moves of slots, and GC |
 //! | [`shard`] | One shard of one server: routes inputs, messages and steps to the state machines |
 #![no_std]
@@ -41,9 +44,12 @@ extern crate std;
 pub mod base;
 pub mod bug;
 pub mod changes;
+mod consensus;
 pub mod limits;
+mod listing;
 pub mod local;
 pub mod membership;
+mod operations;
 pub mod placement;
 pub mod protocol;
 pub mod records;

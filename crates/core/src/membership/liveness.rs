@@ -223,7 +223,7 @@ impl Liveness {
 
     /// Whether a peer answers much later than usual, while some other peer does not.
     #[inline]
-    pub(crate) fn is_slow(&self, peer: MemberNumber, now: Now) -> bool {
+    pub(crate) fn is_late(&self, peer: MemberNumber, now: Now) -> bool {
         now.mono_ms < self.late_until_ms && self.is_later_than_others(peer, now)
     }
 
@@ -580,7 +580,7 @@ mod tests {
                 let trip = |peer| if peer == A { a_ms } else { b_ms };
                 under_way.extend(pings.into_iter().map(|peer| (now_ms + trip(peer), peer, now_ms)));
             }
-            [A, B].map(|peer| liveness.is_slow(peer, at(now_ms)))
+            [A, B].map(|peer| liveness.is_late(peer, at(now_ms)))
         };
         assert_eq!(pass(5_000, 0, 300), [false, false], "one is far away");
         assert_eq!(

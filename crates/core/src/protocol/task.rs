@@ -6,7 +6,7 @@ use crate::{
     protocol::message::{
         BatchAnswer, Body, Delivered, KeyList, OpId, RepairVerdict, StampedRecord, Terms, Watermarks,
     },
-    protocol::request::{Request, Ticket},
+    protocol::request::{Outcome, Request, Ticket},
     records::tree::Fingerprint,
     records::version::{Record, SlotMeta, Write},
     records::{point::Point, slot::Slot},
@@ -46,6 +46,14 @@ pub(crate) enum Step {
     List(KeyListRequest),
     /// The list for an operation of the coordinator; `None` if too many requests were queued.
     Listed(OpId, Option<KeyList>),
+    /// A list needs this read, for the disputed key with this index.
+    ReadDisputed(OpId, u16, Box<Request>),
+    /// That read has ended.
+    DisputedKeyRead(OpId, u16, Box<Outcome>),
+    /// The read phase of a write has ended.
+    ReadPhaseEnded(OpId, Box<Outcome>),
+    /// The coalesced read with this id has ended.
+    HotKeyRead(u64, Box<Outcome>),
     /// A write has left the line of its key, so the next one may begin.
     NextWrite(Bytes),
     /// The requests in the queue of a slot may run.

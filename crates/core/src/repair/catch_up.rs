@@ -18,6 +18,7 @@ use crate::{
         CATCH_UP_TIMEOUT_MS, CELLS, EXCHANGE_GROUP, GRANT_MS,
     },
     local::replica::Context,
+    local::replica::Trees,
     membership::layout_log::Stage,
     protocol::message::{Body, Exchange},
     protocol::task::{FetchOutcome, Members},
@@ -97,7 +98,7 @@ impl CatchUp {
             self.groups.extend(groups);
         }
         let copied_keys: u64 =
-            self.slots.keys().filter(|slot| !cx.owns(**slot)).map(|slot| cx.live(*slot)).sum();
+            self.slots.keys().filter(|slot| !cx.owns(**slot)).map(|slot| cx.storage().live(*slot)).sum();
         if let Some(since) = copied_from
             && copied_keys >= CATCH_UP_RESYNC_KEYS.get()
             && cx.config.anti_entropy
@@ -150,7 +151,7 @@ impl CatchUp {
             **due_ms <= now_ms
                 && cx.liveness.is_live(*owner)
                 && !cx.withholds(*slot)
-                && !cx.awaits_ranges(*slot)
+                && !Trees::awaits_ranges(*slot, cx)
         });
         for (slot, owner) in due.map(|(&pair, _)| pair).take(free).collect::<Vec<_>>() {
             self.differing.remove(&(slot, owner));
@@ -244,7 +245,7 @@ impl CatchUp {
         self.begun
             && self.slots.is_empty()
             && self.leased_until_ms <= cx.now.mono_ms
-            && (self.fetched_lsn <= cx.durable() || cx.config.bug.is(Bug::ReadyBeforeSync))
+            && (self.fetched_lsn <= cx.storage().durable() || cx.config.bug.is(Bug::ReadyBeforeSync))
     }
 }
 

@@ -135,7 +135,7 @@ impl Fetch {
     ) -> Option<Vec<u64>> {
         cx.raise_watermarks(self.slot, watermarks);
         let watermark = cx.slot_meta(self.slot).watermark;
-        Some(tree::differing(&cx.sums(self.slot)?, theirs?, watermark))
+        Some(tree::differing(&cx.storage().sums(self.slot)?, theirs?, watermark))
     }
 
     /// The first request after the sums.

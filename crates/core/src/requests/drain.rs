@@ -5,14 +5,15 @@
 //!
 //! This module does not limit how long that takes: the program does.
 
+use super::Coordinator;
 use crate::{
-    base::{ids::MemberNumber, small_map::SmallMap},
+    base::ids::MemberNumber,
+    base::small_map::SmallMap,
     limits::CELLS,
     local::replica::Context,
     protocol::message::{Body, OpId},
     protocol::task::Members,
     records::slot::Slot,
-    requests::coordinator::Coordinator,
 };
 use alloc::{collections::BTreeSet, vec::Vec};
 

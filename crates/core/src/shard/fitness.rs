@@ -40,7 +40,7 @@ impl Judge {
     pub(super) fn report(&self, cx: &mut Context<'_>) -> Box<SelfReport> {
         let mut verdict = cx.liveness.fitness.report(cx.config.me);
         // A ping may come before the first tick.
-        if !cx.backlog().is_known() {
+        if !cx.replica.backlog.is_known() {
             verdict.fitness = verdict.fitness.max(Fitness::Behind);
         }
         Box::new(SelfReport {
@@ -48,7 +48,7 @@ impl Judge {
             waits: self.waits.recent_waits(),
             is_delayed: cx.liveness.loss.is_delayed(cx.now.mono_ms),
             is_full: cx.reports_full(),
-            is_exhausted: cx.admits_for(SpaceUse::Delete) == Err(Refusal::DiskFull),
+            is_exhausted: cx.storage().admits_for(SpaceUse::Delete) == Err(Refusal::DiskFull),
         })
     }
 

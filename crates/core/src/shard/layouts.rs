@@ -4,8 +4,11 @@
 use super::Machines;
 use crate::{
     base::ids::{Epoch, MemberNumber},
+    consensus::acceptor,
     limits::{LAYOUT_AGAIN_MS, PING_MS},
-    local::replica::{Context, Leases, batch},
+    local::replica::Parked,
+    local::replica::proposals::Acceptor,
+    local::replica::{Context, Leases},
     membership::layout_log::{LayoutRecord, Stage},
     protocol::message::{Body, OpId},
     protocol::outbox::Action,
@@ -82,15 +85,15 @@ impl Layouts {
 impl Machines {
     /// A new layout record has taken effect, also for operations in flight.
     pub(super) fn follow(&mut self, before: &LayoutRecord, cx: &mut Context<'_>) {
-        for (slot, from, op) in cx.drop_parked() {
+        for (slot, from, op) in Parked::drop_all(cx) {
             if from != cx.config.me {
                 refuse_epoch(from, before.epoch(), op, Some(slot.of_keys()), cx);
             }
         }
         self.hints.follow(before, cx);
-        cx.proposals_follow_layout();
+        Acceptor::follow_layout(cx);
         Leases::of(cx).end_all();
-        batch::drop_requests(cx);
+        acceptor::drop_requests(cx);
         self.comparer.forget();
         self.lister.forget();
         self.rebuilds.follow(before, cx);

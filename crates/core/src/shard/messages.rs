@@ -7,7 +7,13 @@ use super::{
 use crate::{
     base::ids::MemberNumber,
     bug::Bug,
-    local::replica::{Context, batch, batch::alone, quota::Quotas, uses},
+    consensus::acceptor::{self, alone},
+    listing::count_live,
+    local::replica::fast,
+    local::replica::proposals::Acceptor,
+    local::replica::quota::Quotas,
+    local::replica::{Context, uses},
+    operations::{Again, Origin, OwnerAnswer},
     protocol::message::{
         BatchAnswer, Body, BodyRef, Exchange, Message, MessageRef, OpId, OpRef, ReadVerdict, Terms,
         WriteVerdict,
@@ -15,10 +21,11 @@ use crate::{
     protocol::outbox::{Action, Outbox},
     protocol::request::{Outcome, Rejected, Request},
     protocol::task::{HintTask, KeyListRequest, Requester, Task},
+    records::point::Point,
+    records::slot::Slot,
     records::storage::{LoadError, Storage},
     records::version::{Record, Write},
-    records::{point::Point, slot::Slot},
-    requests::coordinator::{Again, Origin, OwnerAnswer, ShortAnswer, count_live},
+    requests::ShortAnswer,
     time::hlc::{Hlc, Now},
     time::timekeeper::Pong,
 };
@@ -63,7 +70,7 @@ impl Shard {
                     BodyRef::Attached { write, .. } => Write::short_key_of(write)
                         .into_iter()
                         .for_each(|key| alone::prefetch_promise(message.slot, key, cx)),
-                    BodyRef::Decided { .. } => alone::prefetch_commit(message.slot, cx),
+                    BodyRef::Decided { .. } => Acceptor::prefetch_commit(message.slot, cx),
                     BodyRef::Forward { key, request: OpRef::Rmw(_), .. } => {
                         alone::prefetch_promise(message.slot, key, cx)
                     }
@@ -96,10 +103,10 @@ impl Machines {
                 }
             }
             BodyRef::Read { key, digest, durable } => {
-                return cx.try_fast_read(from, op, (slot, key), digest, durable).is_ok();
+                return fast::try_read(from, op, (slot, key), digest, durable, cx).is_ok();
             }
             BodyRef::DirectRead { key, is_whole, durable } => {
-                return cx.try_direct_read(from, op, (slot, key), is_whole, durable).is_ok();
+                return fast::try_direct_read(from, op, (slot, key), is_whole, durable, cx).is_ok();
             }
             BodyRef::Taken { durable } => {
                 self.coordinator.write_answered(
@@ -137,7 +144,7 @@ impl Machines {
             BodyRef::Stored => {
                 self.coordinator.proposer().answered((slot, op.0), from, BatchAnswer::Stored, cx)
             }
-            BodyRef::Same(stamp) => self.coordinator.read_answered(op, from, ReadVerdict::Same { stamp }, cx),
+            BodyRef::Same(stamp) => self.coordinator.read_acked(op, from, ReadVerdict::Same { stamp }, cx),
         }
         true
     }
@@ -210,7 +217,7 @@ impl Machines {
         parts: (&[u8], u128, &[u8]),
         cx: &mut Context<'_>,
     ) {
-        let Err(reason) = cx.try_fast_overwrite((from, op, terms), (slot, key), parts) else { return };
+        let Err(reason) = fast::try_overwrite((from, op, terms), (slot, key), parts, cx) else { return };
         cx.count_slow(reason);
         let (key, record) = (Bytes::copy_from_slice(key), Bytes::copy_from_slice(parts.2));
         match Write::from_record(key.clone(), record, cx.layout.epoch()) {
@@ -226,7 +233,7 @@ impl Machines {
                 self.overwrite((from, op, terms), (slot, &key), (&over, change, &record), cx);
             }
             Body::Write { op, terms, write } => {
-                let Err(reason) = cx.try_fast_write((from, op, terms), slot, &write) else { return };
+                let Err(reason) = fast::try_write((from, op, terms), slot, &write, cx) else { return };
                 cx.count_slow(reason);
                 self.task(slot, write.key.clone(), Task::TakeWrite(from, op, terms, write), cx);
             }
@@ -241,7 +248,7 @@ impl Machines {
                 self.task(slot, write.key.clone(), Task::TakeWrite(coordinator, op, Terms::Store, write), cx);
             }
             Body::DirectRead { op, key, is_whole, durable } => {
-                let Err(reason) = cx.try_direct_read(from, op, (slot, &key), is_whole, durable) else {
+                let Err(reason) = fast::try_direct_read(from, op, (slot, &key), is_whole, durable, cx) else {
                     return;
                 };
                 cx.count_slow(reason);
@@ -249,7 +256,7 @@ impl Machines {
             }
             Body::Read { op, key, digest, durable } => {
                 if let Some(digest) = digest {
-                    let Err(reason) = cx.try_fast_read(from, op, (slot, &key), digest, durable) else {
+                    let Err(reason) = fast::try_read(from, op, (slot, &key), digest, durable, cx) else {
                         return;
                     };
                     cx.count_slow(reason);
@@ -293,7 +300,7 @@ impl Machines {
                 }
             }
             Body::Batch { round, request } => {
-                batch::receive(from, slot, round, *request, cx);
+                acceptor::receive(from, slot, round, *request, cx);
             }
             Body::Deliver { op, writes } => self.hints.take_delivery(from, op, slot, writes, cx),
             Body::Exchange(ask @ (Exchange::Rebuild { .. } | Exchange::Supplement { .. }))
@@ -334,8 +341,10 @@ impl Machines {
     fn answer(&mut self, from: MemberNumber, message: Message, cx: &mut Context<'_>) {
         match message.body {
             Body::WriteAck { op, verdict } => self.coordinator.write_answered(op, from, verdict, cx),
-            Body::ReadAck { op, verdict } => self.coordinator.read_answered(op, from, verdict, cx),
-            Body::RepairAck { op, verdict } => self.coordinator.repair_answered(op, from, verdict, cx),
+            Body::ReadAck { op, verdict } => self.coordinator.read_acked(op, from, verdict, cx),
+            Body::RepairAck { op, verdict } => {
+                self.coordinator.reads().repair_answered(op, from, verdict, cx)
+            }
             Body::ForwardAck { op, outcome } => self.coordinator.forward_answered(op, from, *outcome, cx),
             Body::DirectReadAck { op, watermark, is_whole, record } => {
                 self.coordinator.direct_answered(op, OwnerAnswer { from, watermark, is_whole, record }, cx);
@@ -350,11 +359,11 @@ impl Machines {
             }
             Body::ProbeAck { op, record, probe } => {
                 let record = record.and_then(|bytes| Record::decode(bytes).ok());
-                self.coordinator.explained(op, from, record, probe, cx);
+                self.coordinator.listings(cx).explained(op, from, record, probe, cx);
             }
-            Body::CountAck { op, keys } => self.coordinator.counted(op, Some(from), &keys, cx),
+            Body::CountAck { op, keys } => self.coordinator.listings(cx).counted(op, Some(from), &keys, cx),
             Body::ListAck { op, list } if Quotas::polled(op, from, list.as_ref(), cx) => {}
-            Body::ListAck { op, list } => self.coordinator.listed(op, from, list, cx),
+            Body::ListAck { op, list } => self.coordinator.listings(cx).listed(op, from, list, cx),
             Body::DeliverAck { op, verdicts, .. }
                 if self.rebuilds.salvage_answered(from, op, &verdicts, cx) => {}
             Body::DeliverAck { op, verdicts, credit_bytes } => {
@@ -431,7 +440,7 @@ impl Machines {
             Body::Batch { round, request } => {
                 if let Some(slot) = message.slot {
                     self.coordinator.proposer().extend_forwarded(from, &request, cx);
-                    batch::receive(from, slot, round, *request, cx);
+                    acceptor::receive(from, slot, round, *request, cx);
                 }
             }
             body => pass_to_server(from, message.slot, body, cx),

@@ -33,17 +33,26 @@ mod snapshots;
 mod stats;
 mod transfers;
 
+pub use crate::consensus::proposer::{AttachedStats, CheckedGets, LeaseObstacle, SlotCheckStats};
 pub use crate::local::config::{Capacity, Durability, ShardConfig};
 pub use crate::local::replica::NamespaceReadStats;
-pub use crate::local::replica::{SlowCounts, SlowPathStats, SlowReason, uses::CellUses};
-pub use crate::requests::coordinator::{AttachedStats, CheckedGets, LeaseObstacle, SlotCheckStats};
+pub use crate::{
+    local::replica::uses::CellUses,
+    local::replica::{SlowCounts, SlowPathStats, SlowReason},
+};
 pub use stats::ShardStats;
 
 use crate::{
     base::ids::{Epoch, MemberNumber},
     bug::Bug,
+    consensus::duties::{ActiveExpiry, FlushReclaimer, IntentFinder, PageSweep},
     limits::{CELLS, SERVING_MS},
+    listing::lister::Lister,
     local::hints::Hints,
+    local::replica::DecisionWaiters,
+    local::replica::Parked,
+    local::replica::Trees,
+    local::replica::quota::Quotas,
     local::replica::{Context, Load, ShardEnv},
     membership::gossip::{Gossip, GossipOut, Verdict},
     membership::layout_log::LayoutRecord,
@@ -52,9 +61,12 @@ use crate::{
     protocol::outbox::{Action, Event, Outbox},
     records::slot::Slot,
     records::storage::{Loaded, Storage},
-    repair::{anti_entropy::AntiEntropy, catch_up::CatchUp, gc::GarbageCollector, rebuild::Rebuilds},
-    requests::coordinator::{ActiveExpiry, Coordinator, FlushReclaimer, IntentFinder, PageSweep},
-    requests::{drain::Drain, lister::Lister},
+    repair::anti_entropy::AntiEntropy,
+    repair::catch_up::CatchUp,
+    repair::gc::GarbageCollector,
+    repair::rebuild::Rebuilds,
+    requests::Coordinator,
+    requests::drain::Drain,
     time::hlc::{Hlc, Now},
     time::timekeeper::{Judgement, Standing},
 };
@@ -93,7 +105,7 @@ struct Machines {
     active_expiry: ActiveExpiry,
     renames: IntentFinder,
     lister: Lister,
-    expiries: crate::requests::expiry::ExpiryGate,
+    expiries: crate::operations::expiry::ExpiryGate,
     snapshots: crate::requests::snapshot::SnapshotService,
     layouts: Layouts,
     catch_up: CatchUp,
@@ -175,9 +187,9 @@ impl Shard {
         self.input(now, store, out, |machines, cx| match loaded {
             Loaded::Record(loaded) => {
                 // All tasks that wait for the key run, in order.
-                let Some((slot, key, tasks)) = cx.take_parked(loaded.job) else { return };
+                let Some((slot, key, tasks)) = Parked::take(loaded.job, cx) else { return };
                 for (at, task) in tasks.into_iter().enumerate() {
-                    let looked = cx.refresh(slot, &key, at > 0, &loaded.result);
+                    let looked = Parked::refresh(slot, &key, at > 0, &loaded.result, cx);
                     machines.run(slot, key.clone(), task, looked, loaded.probe, cx);
                 }
             }
@@ -213,22 +225,22 @@ impl Shard {
             {
                 cx.out.actions.push(Action::ReserveHlc(reserved));
             }
-            cx.refill_transfers();
+            crate::local::replica::transfers::refill(cx);
             cx.shrink_scratch();
             machines.coordinator.begin_tick(cx);
             machines.rebuilds.tick(cx);
-            cx.scrub();
+            Trees::scrub(cx);
             if cx.config.anti_entropy {
                 machines.comparer.tick(&machines.hints, cx);
             }
             machines.coordinator.tick(cx);
             machines.drain.tick(&mut machines.coordinator, cx);
             machines.hints.tick(cx);
-            cx.eviction_tick();
+            Quotas::tick(cx);
             machines.lister.tick(cx);
             machines.repeat_held_reads(cx);
             machines.with_snapshots(cx, |snapshots, cx| snapshots.tick(cx));
-            cx.reads_tick();
+            DecisionWaiters::tick(cx);
             cx.release_copies();
             machines.gc.tick(&mut machines.hints, cx);
             if !machines.drain.has_begun() {
@@ -522,7 +534,7 @@ impl Shard {
     /// in other data centres may only have a narrow link.
     pub fn is_left_behind(&self, peer: MemberNumber, now: Now) -> bool {
         let (layout, me) = (self.env.layout_record.layout(), self.env.config.me);
-        self.env.liveness.is_slow(peer, now) && layout.dc(peer) == layout.dc(me)
+        self.env.liveness.is_late(peer, now) && layout.dc(peer) == layout.dc(me)
     }
 
     /// Whether the clock of a member is wrong, so that others should coordinate. The member may be this server.

@@ -4,11 +4,14 @@ use super::Shard;
 use crate::{
     base::ids::MemberNumber,
     changes::change::Subscriptions,
+    operations::roles::proposer,
+    protocol::message::Body,
+    protocol::outbox::Outbox,
     protocol::request::{Level, Op, Request},
-    protocol::{message::Body, outbox::Outbox, task::Members},
+    protocol::task::Members,
     records::key::{self, Database, Namespace},
-    records::{slot::Slot, storage::Storage},
-    requests::coordinator::proposer,
+    records::slot::Slot,
+    records::storage::Storage,
     time::hlc::Now,
 };
 use alloc::rc::Rc;

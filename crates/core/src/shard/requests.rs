@@ -2,17 +2,21 @@
 
 use super::{Machines, Shard};
 use crate::{
-    base::{ids::MemberNumber, small_map::SmallMap},
+    base::ids::MemberNumber,
+    base::small_map::SmallMap,
+    consensus::proposer::{CheckedGets, LeaseObstacle, OwnCopy},
     local::eviction::{Quota, UseTracking},
-    local::replica::{
-        Context,
-        uses::{self, CellUses},
-    },
+    local::replica::Context,
+    local::replica::uses::{self, CellUses},
+    operations::Origin,
+    operations::expiry::{ExpiryStep, Keyspace},
+    operations::roles::is_ordered,
     protocol::outbox::Outbox,
     protocol::request::{Detail, Level, ListRequest, Op, ReadAnswer, Request, Ticket},
-    records::{key::Namespace, slot::Slot, storage::Storage},
-    requests::coordinator::{CheckedGets, ClientRequest, LeaseObstacle, Origin, OwnCopy, is_ordered},
-    requests::expiry::{ExpiryStep, Keyspace},
+    records::key::Namespace,
+    records::slot::Slot,
+    records::storage::Storage,
+    requests::ClientRequest,
     time::hlc::Now,
 };
 use alloc::vec::Vec;
@@ -241,7 +245,9 @@ impl Shard {
         store: &mut dyn Storage,
         out: &mut Outbox,
     ) {
-        self.input(now, store, out, |machines, cx| machines.coordinator.count(ticket, cell, targets, cx));
+        self.input(now, store, out, |machines, cx| {
+            machines.coordinator.listings(cx).count(ticket, cell, targets, cx)
+        });
     }
 
     /// A client's request for the keys of a cell of this shard. The outcome is
@@ -267,7 +273,7 @@ impl Shard {
                 Keyspace::Namespace
             };
             machines.expiries.begin(ticket, keyspace, None, request.timeout_ms, cx);
-            machines.coordinator.begin_list(ticket, request, cx)
+            machines.coordinator.listings(cx).begin_list(ticket, request, cx)
         });
     }
 }

@@ -4,14 +4,21 @@
 use super::Machines;
 use crate::{
     base::ids::Lsn,
+    consensus::acceptor,
     local::hints::StoredHints,
-    local::replica::{Context, Current, LookupResult, NotedIntents, batch, refusal},
+    local::replica::DecisionWaiters,
+    local::replica::Parked,
+    local::replica::Trees,
+    local::replica::proposals::loaded::loaded,
+    local::replica::quota::Quotas,
+    local::replica::{Context, Current, LookupResult, NotedIntents, refusal},
+    operations::Origin,
     protocol::message::{BatchAnswer, Body, Delivered, ReadVerdict, RepairVerdict, Terms, WriteVerdict},
+    protocol::outbox::Event,
+    protocol::request::{Outcome, Rejected},
     protocol::task::{HintTask, Requester, Step, Task, Waiter},
-    protocol::{outbox::Event, request::Outcome, request::Rejected},
     records::slot::Slot,
     records::storage::{LoadError, Page, Probe},
-    requests::coordinator::Origin,
 };
 use bytes::Bytes;
 
@@ -25,16 +32,16 @@ impl Machines {
                         self.refuse_withheld(slot, task, cx);
                         continue;
                     }
-                    if let Some(strict) = self.coordinator.strictness_of_quorum_read(&task)
-                        && cx.awaits_decision(slot, &key, strict)
+                    if let Some(strict) = self.coordinator.reads().strictness_of_quorum_read(&task)
+                        && DecisionWaiters::must_wait(slot, &key, strict, cx)
                     {
-                        if let Err(task) = cx.await_decision(slot, &key, task, strict) {
+                        if let Err(task) = DecisionWaiters::push(slot, &key, task, strict, cx) {
                             self.refuse(slot, *task, LoadError::Io, cx);
                         }
                         continue;
                     }
                     let mut task = Some(task);
-                    match (cx.find(slot, &key, &mut task), task) {
+                    match (Parked::find(slot, &key, &mut task, cx), task) {
                         // The task waits for the disk.
                         (_, None) => {}
                         (Some((looked, probe)), Some(task)) => self.run(slot, key, task, looked, probe, cx),
@@ -53,7 +60,15 @@ impl Machines {
                 Step::SetBack(slot, theirs) => self.rebuilds.note_set_back(slot, theirs),
                 Step::Deliver(target) => self.hints.walk(target, cx),
                 Step::List(question) => self.lister.asked(question, cx),
-                Step::Listed(op, list) => self.coordinator.listed(op, cx.config.me, list, cx),
+                Step::Listed(op, list) => self.coordinator.listings(cx).listed(op, cx.config.me, list, cx),
+                Step::ReadDisputed(op, key, read) => {
+                    self.coordinator.begin(Origin::Disputed(op, key), *read, cx)
+                }
+                Step::DisputedKeyRead(op, key, outcome) => {
+                    self.coordinator.listings(cx).disputed_key_read(op, key, &outcome, cx)
+                }
+                Step::ReadPhaseEnded(op, outcome) => self.coordinator.read_phase_ended(op, &outcome, cx),
+                Step::HotKeyRead(id, outcome) => self.coordinator.hot_key_read(id, &outcome, cx),
                 Step::NextWrite(key) => self.coordinator.advance_line(&key, cx),
                 Step::ReadInstead(op) => self.coordinator.read_instead(op, cx),
                 Step::NextBatch(slot) => self.coordinator.proposer().advance(slot, cx),
@@ -101,22 +116,22 @@ impl Machines {
             return self.refuse_withheld(slot, task, cx);
         }
         if let (Task::Load(_), Ok(_)) = (&task, &looked) {
-            return batch::loaded(slot, key, looked, cx);
+            return loaded(slot, key, looked, cx);
         }
         let current = match Current::new(looked, probe) {
             Ok(current) => current,
             Err(error) => return self.refuse(slot, task, error, cx),
         };
-        if let Some(strict) = self.coordinator.strictness_of_quorum_read(&task)
+        if let Some(strict) = self.coordinator.reads().strictness_of_quorum_read(&task)
             && NotedIntents::delays_read(slot, &key, &current.record, strict, cx)
         {
             if let Task::Read(op) = task
                 && NotedIntents::is_overdue(slot, &key, cx)
-                && self.coordinator.shed_read(op, cx)
+                && self.coordinator.reads().shed_read(op, cx)
             {
                 return;
             }
-            if let Err(task) = cx.await_decision(slot, &key, task, strict) {
+            if let Err(task) = DecisionWaiters::push(slot, &key, task, strict, cx) {
                 self.refuse(slot, *task, LoadError::Io, cx);
             }
             return;
@@ -140,12 +155,21 @@ impl Machines {
             Task::Gc(task) => self.gc.run(slot, &key, *task, current, cx),
             Task::Mint(op) => self.coordinator.mint_write(op, slot, key, current, cx),
             Task::MintAsStandIn(op) => self.coordinator.mint_as_stand_in(op, slot, key, &current, cx),
-            Task::Read(op) => self.coordinator.read_own(op, current.record, current.encoded, current.lsn, cx),
+            Task::Read(op) => {
+                self.coordinator.reads().read_own(op, current.record, current.encoded, current.lsn, cx)
+            }
             Task::ReadRepair(op, records) => {
-                self.coordinator.repair_own(op, (slot, &key), &records, current, cx)
+                let has_batches = self.coordinator.paxos.has_queue(slot);
+                self.coordinator.reads().repair_own(op, (slot, &key), &records, current, has_batches, cx)
             }
             Task::Explain(op) => {
-                self.coordinator.explained(op, cx.config.me, Some(current.record), current.probe, cx);
+                self.coordinator.listings(cx).explained(
+                    op,
+                    cx.config.me,
+                    Some(current.record),
+                    current.probe,
+                    cx,
+                );
             }
             Task::StoreOffered(op, write) => {
                 self.coordinator.store_offered(op, slot, &write, Some(current), cx)
@@ -165,7 +189,9 @@ impl Machines {
                 cx.send(from, Some(slot), 0, body);
             }
             Task::DeletePlainly(op) => self.coordinator.delete_plainly(op, &current.record, cx),
-            Task::SendOwnRecord(to, theirs) => batch::send_own_record(to, (slot, key), &theirs, current, cx),
+            Task::SendOwnRecord(to, theirs) => {
+                acceptor::send_own_record(to, (slot, key), &theirs, current, cx)
+            }
             Task::Hint(_) | Task::Load(_) => unreachable!("handled above"),
         }
     }
@@ -183,11 +209,11 @@ impl Machines {
             Task::Gc(task) => self.gc.refused(*task, error, cx),
             Task::Mint(op) | Task::MintAsStandIn(op) => self.coordinator.write_rejected(op, error.into(), cx),
             Task::DeletePlainly(op) => self.coordinator.finish(op, Outcome::Rejected(error.into()), cx),
-            Task::Read(op) => self.coordinator.read_refused(op, me, error.into(), cx),
+            Task::Read(op) => self.coordinator.reads().read_refused(op, me, error.into(), cx),
             Task::ReadRepair(Some(op), _) => {
-                self.coordinator.repair_answered(op, me, RepairVerdict::Refused, cx);
+                self.coordinator.reads().repair_answered(op, me, RepairVerdict::Refused, cx);
             }
-            Task::Explain(op) => self.coordinator.explained(op, me, None, Probe::default(), cx),
+            Task::Explain(op) => self.coordinator.listings(cx).explained(op, me, None, Probe::default(), cx),
             Task::StoreOffered(op, write) => self.coordinator.store_offered(op, slot, &write, None, cx),
             Task::TakeWrite(from, op, terms, _) => {
                 cx.send(from, about, 0, Body::WriteAck { op, verdict: terms.refusal(WriteVerdict::Refused) });
@@ -205,7 +231,7 @@ impl Machines {
                 cx.send(from, about, 0, Body::ProbeAck { op, record: None, probe: Probe::default() });
             }
             Task::Hint(task) => self.refuse_hint(slot.of_keys(), *task, error, cx),
-            Task::Load(key) => batch::loaded(slot, key, Err(error), cx),
+            Task::Load(key) => loaded(slot, key, Err(error), cx),
             // No operation waits for these.
             Task::ReadRepair(None, _) | Task::TakeRepair(_, None, _) => {}
             Task::SendOwnRecord(..) => {}
@@ -228,7 +254,7 @@ impl Machines {
         match task {
             HintTask::Keep(from, op, targets, write) => self.hints.keep(from, op, &targets, &write, &at, cx),
             HintTask::Mint(op, past) => self.coordinator.mint_hint(op, &past, &at, &mut self.hints, cx),
-            HintTask::Read(op) => self.coordinator.read_own_hints(op, at.held.view(), cx),
+            HintTask::Read(op) => self.coordinator.reads().read_own_hints(op, at.held.view(), cx),
             HintTask::AnswerRead(requester) => self.hints.answer_read(requester, &at, cx),
             HintTask::Delivered(dot, target) => self.hints.delivered(&at, dot, target, cx),
             HintTask::Retarget => self.hints.retarget(&at, cx),
@@ -241,7 +267,7 @@ impl Machines {
         match task {
             HintTask::Keep(from, op, targets, _) => self.hints.refuse_to_keep(from, op, slot, &targets, cx),
             HintTask::Mint(op, _) => self.coordinator.write_rejected(op, error.into(), cx),
-            HintTask::Read(op) => self.coordinator.read_refused(op, cx.config.me, error.into(), cx),
+            HintTask::Read(op) => self.coordinator.reads().read_refused(op, cx.config.me, error.into(), cx),
             HintTask::AnswerRead(Requester { from, op, .. }) => {
                 cx.send(from, Some(slot), 0, Body::ReadAck { op, verdict: ReadVerdict::Refused });
             }
@@ -256,14 +282,14 @@ impl Machines {
         let _taken = self.hints.hints_read(&page, cx)
             || self.rebuilds.take_local_page(&page, cx)
             || self.rebuilds.send_served_page(&page, cx)
-            || cx.counted_page(&page)
+            || Trees::counted_page(&page, cx)
             || self.gc.swept_page(&page, cx)
             || self.sweep.paged(&page, self.coordinator.proposer(), cx)
             || self.reclaimer.paged(&page, cx)
             || crate::local::replica::ObservedSlots::paged(&page, cx)
             || self.snapshots.paged(&page, cx)
             || self.renames.paged(&page, cx)
-            || cx.searched_page(&page)
+            || Quotas::searched_page(&page, cx)
             || self.lister.listed_page(&page, cx)
             || self.comparer.listed_page(page, cx);
     }
@@ -278,20 +304,22 @@ impl Machines {
             match waiter {
                 Waiter::OwnWrite(op) if void(op) => coordinator.write_failed(op, me, cx),
                 Waiter::OwnRead(op, ..) | Waiter::OwnRepair(op, _) if void(op) => {
-                    coordinator.read_failed(op, me, cx);
+                    coordinator.reads().read_failed(op, me, cx);
                 }
                 Waiter::Answer(to, slot, body) if cx.is_void(slot, lsn) => {
                     cx.send(to, Some(slot), 0, refusal(body));
                 }
                 Waiter::Batch(to, slot, round, answer) => {
                     let answer = if cx.is_void(slot, lsn) { BatchAnswer::Refused } else { *answer };
-                    batch::send_answer(to, slot, round, answer, cx);
+                    acceptor::send_answer(to, slot, round, answer, cx);
                 }
                 Waiter::OwnWrite(op) => {
                     coordinator.write_acked(op, me, cx.answers_are_durable(), false, cx);
                 }
-                Waiter::OwnRead(op, record, encoded) => coordinator.read_own(op, *record, encoded, lsn, cx),
-                Waiter::OwnRepair(op, verdict) => coordinator.repair_answered(op, me, verdict, cx),
+                Waiter::OwnRead(op, record, encoded) => {
+                    coordinator.reads().read_own(op, *record, encoded, lsn, cx)
+                }
+                Waiter::OwnRepair(op, verdict) => coordinator.reads().repair_answered(op, me, verdict, cx),
                 Waiter::Answer(to, slot, body) => cx.send(to, Some(slot), 0, body),
                 Waiter::Confirm(slot, coordinator, round) => self.gc.confirm(slot, coordinator, round, cx),
                 Waiter::Delivery(receipt) => self.hints.delivery_durable(*receipt, cx),

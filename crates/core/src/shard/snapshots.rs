@@ -32,9 +32,9 @@ impl Machines {
         cx: &mut Context<'_>,
         step: impl FnOnce(&mut SnapshotService, &mut Context<'_>),
     ) {
-        let before = (cx.answerable(), cx.durable());
+        let before = (cx.answerable(), cx.storage().durable());
         step(&mut self.snapshots, cx);
-        if (cx.answerable(), cx.durable()) != before {
+        if (cx.answerable(), cx.storage().durable()) != before {
             self.release(cx);
         }
     }

@@ -2,13 +2,16 @@
 
 use super::{Machines, Shard};
 use crate::{
-    base::{ids::MemberNumber, small_map::SmallMap},
+    base::ids::MemberNumber,
+    base::small_map::SmallMap,
+    consensus::proposer::{AttachedStats, SlotCheckStats},
     local::hints::{HintStats, HintsFor},
     local::replica::SlowPathStats,
     protocol::message::Fitness,
     records::slot::Slot,
-    repair::{anti_entropy::AntiEntropyStats, gc::GcStats, rebuild::RebuildStats},
-    requests::coordinator::{AttachedStats, SlotCheckStats},
+    repair::anti_entropy::AntiEntropyStats,
+    repair::gc::GcStats,
+    repair::rebuild::RebuildStats,
 };
 
 /// Numbers about a shard, for metrics.
@@ -23,7 +26,7 @@ pub struct ShardStats {
     /// Hedged requests: sent or moved to another server because the first server was slow.
     pub hedged: u64,
     /// Whether this shard finds itself slow, so that its server is avoided.
-    pub is_straggler: bool,
+    pub is_unfit: bool,
     /// Reads from other servers that were not answered because the disk took longer than their deadline.
     pub late_reads: u64,
     /// Writes of other servers that were stored without a lookup (rule R56).
@@ -68,7 +71,7 @@ impl Shard {
             loading: self.env.replica.parked(),
             shared_reads,
             hedged,
-            is_straggler: self.machines.judge.holds.has(Fitness::Slow),
+            is_unfit: self.machines.judge.holds.has(Fitness::Slow),
             slow_path: SlowPathStats {
                 coordinator: coordinator.slow_path,
                 replica: self.env.replica.slow_path,
@@ -77,10 +80,10 @@ impl Shard {
             writes_without_lookup: self.env.replica.writes_without_lookup,
             reads_without_lookup: self.env.replica.reads_without_lookup,
             proposals: self.env.replica.acceptor.proposals(),
-            attached: coordinator.attached(),
-            slot_checks: coordinator.slot_checks(),
+            attached: coordinator.paxos.attached,
+            slot_checks: coordinator.paxos.checks.stats,
             namespace_reads: self.env.replica.leases.stats,
-            batches: coordinator.decided_batches(),
+            batches: coordinator.paxos.decided,
             hints: hints.stats(),
             exchange,
             rebuild: rebuilds.stats(),

@@ -6,7 +6,7 @@ use clockwise_core::{
     base::ids::{Actor, MemberNumber},
     bug::Bug,
     protocol::message::Body,
-    protocol::request::{Basis, Detail, Level, Need, Op, Outcome},
+    protocol::request::{Basis, Detail, Level, Need, Op},
     records::slot::Slot,
     records::storage::{Mutation, Storage},
     records::version::{Record, SlotMeta, Value},

@@ -10,13 +10,10 @@ use super::{
     paxos::{change, owners, rmw_reply, settle_without},
 };
 use clockwise_core::{
-    base::ids::MemberNumber,
     bug::Bug,
-    protocol::message::{Body, Message, OpId},
-    protocol::request::{Basis, Level, Op, Outcome, Request},
+    protocol::request::{Basis, Level, Op, Outcome},
     records::slot::Slot,
     shard::LinkState,
-    time::hlc::Hlc,
 };
 
 /// The record of `k` at an owner becomes unreadable.

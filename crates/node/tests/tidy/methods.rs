@@ -9,13 +9,12 @@ use std::collections::BTreeMap;
 /// The most methods of a type, with those of its traits.
 const METHODS_MAX: usize = 100;
 /// The types that have more, each with its crate. Their counts may only fall: lower a number when you can, and never raise one.
-const LARGEST: [(&str, &str, usize); 6] = [
-    ("core", "Context", 237),
-    ("core", "Coordinator", 154),
-    ("server", "Driver", 123),
+const LARGEST: [(&str, &str, usize); 5] = [
+    ("core", "Context", 111),
+    ("core", "Coordinator", 103),
     ("server", "Handler", 107),
-    ("sim", "World", 127),
-    ("store", "Engine", 143),
+    ("sim", "World", 109),
+    ("store", "Engine", 110),
 ];
 
 /// Finds types with more methods than they may have.

@@ -92,7 +92,7 @@ impl Hints {
             self.ledger.refused += 1;
             return Err(WriteVerdict::Refused);
         }
-        if cx.admits().is_err() || !after.add(write, targets) {
+        if cx.storage().admits().is_err() || !after.add(write, targets) {
             return Err(WriteVerdict::Refused);
         }
         self.store(stored, after, cx).ok_or(WriteVerdict::Refused)
@@ -184,7 +184,7 @@ impl Hints {
         let admitted =
             self.ledger.has_counted(stored.slot) && self.ledger.admits(cx.config.hints, &targets, write);
         let mut after = stored.held.clone();
-        if !admitted || cx.admits().is_err() || !after.add(write, &targets) {
+        if !admitted || cx.storage().admits().is_err() || !after.add(write, &targets) {
             self.ledger.refused += 1;
             return None;
         }
@@ -199,7 +199,7 @@ impl Hints {
         target: MemberNumber,
         cx: &mut Context<'_>,
     ) {
-        if matches!(cx.admits(), Err(Refusal::Backlog | Refusal::Failed)) {
+        if matches!(cx.storage().admits(), Err(Refusal::Backlog | Refusal::Failed)) {
             // The hint stays. It is delivered again later, and dropped then.
             return;
         }

@@ -114,7 +114,7 @@ impl Hints {
     /// False while this server is leaving and has hints left, or their removal is not on disk yet.
     pub(crate) fn are_handed_over(&self, cx: &Context<'_>) -> bool {
         let leaves = cx.layout_record.leaves(cx.config.me) && !cx.config.bug.is(Bug::LeavesWithHints);
-        !leaves || self.ledger.is_empty() && self.handed_over <= cx.durable()
+        !leaves || self.ledger.is_empty() && self.handed_over <= cx.storage().durable()
     }
 
     /// Whether this server has hints only in slots for which it is a stand-in. It accepts no other hints, so that stays

@@ -7,6 +7,7 @@
 use super::Hints;
 use crate::{
     bug::Bug,
+    local::replica::proposals::Acceptor,
     local::replica::{Context, ObservedSlots},
     records::slot::Slot,
     time::hlc::Hlc,
@@ -26,7 +27,8 @@ impl Hints {
             return None;
         }
         // An accepted proposal may still take effect, like a hint.
-        let mut oldest = self.ledger.oldest_time(slot).into_iter().chain(cx.oldest_proposal(slot)).min();
+        let mut oldest =
+            self.ledger.oldest_time(slot).into_iter().chain(Acceptor::oldest_proposal(slot, cx)).min();
         if cx.config.bug.is(Bug::FloorIgnoresHints) {
             oldest = None;
         }

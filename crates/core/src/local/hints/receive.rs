@@ -9,6 +9,7 @@ use crate::{
     base::ids::{Lsn, MemberNumber},
     knob,
     limits::{DELIVERIES, UNANSWERED_BYTES},
+    local::replica::transfers,
     local::replica::{Context, Current},
     membership::liveness::Liveness,
     protocol::message::{Body, Delivered, OpId, WriteVerdict},
@@ -99,8 +100,8 @@ impl Hints {
         cx: &mut Context<'_>,
     ) {
         let known = current.record.seen.contains(write.dot);
-        let admitted = cx.admits_for(SpaceUse::of_write(write.has_value())).is_ok();
-        let (verdict, lsn) = match cx.store_transferred(|cx| cx.take(slot, write, current, admitted)) {
+        let admitted = cx.storage().admits_for(SpaceUse::of_write(write.has_value())).is_ok();
+        let (verdict, lsn) = match transfers::store(|cx| cx.take(slot, write, current, admitted), cx) {
             Ok((lsn, _)) => (Delivered::Done, lsn),
             // Every owner refuses so old a write: the GC round that raised the write fence has settled the write.
             Err(WriteVerdict::TooOld) => (Delivered::Done, Lsn(0)),
@@ -144,7 +145,7 @@ impl Hints {
 
     /// Answers a delivery when it is on disk, whatever the durability setting says.
     fn answer_delivery(&mut self, receipt: Receipt, cx: &mut Context<'_>) {
-        if receipt.lsn <= cx.durable() {
+        if receipt.lsn <= cx.storage().durable() {
             return self.delivery_durable(receipt, cx);
         }
         cx.wait_for_sync(receipt.lsn, Waiter::Delivery(Box::new(receipt)));
@@ -161,12 +162,12 @@ impl Hints {
     pub(super) fn send_receipts(&mut self, cx: &mut Context<'_>) {
         // An acknowledgement to another data centre waits for its own rate limit, without blocking other senders.
         let may_answer = |cx: &Context<'_>, receipt: &Receipt| cx.may_fetch_from(receipt.to);
-        while cx.may_transfer()
+        while transfers::may_step(cx)
             && let Some(next) = self.receiving.throttled.iter().position(|it| may_answer(cx, it))
             && let Some(receipt) = self.receiving.throttled.remove(next)
         {
             cx.fetched(receipt.to, receipt.bytes);
-            cx.transferred(receipt.bytes);
+            transfers::charge(receipt.bytes, cx);
             self.receiving.throttled_bytes -= receipt.bytes;
             self.send_receipt(receipt, cx);
         }

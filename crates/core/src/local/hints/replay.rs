@@ -11,6 +11,10 @@ use crate::{
     bug::Bug,
     knob,
     limits::{DELIVERED_WRITES, DELIVERIES, DELIVERY_BYTES, DELIVERY_TIMEOUT_MS, HINT_REST_MS},
+    local::replica::Trees,
+    local::replica::places,
+    local::replica::proposals::Acceptor,
+    local::replica::transfers,
     local::replica::{Context, Cursor, Progress},
     protocol::message::{Body, Delivered, OpId},
     protocol::task::{HintTask, Step},
@@ -116,10 +120,10 @@ impl Hints {
     /// Time passed.
     pub(crate) fn tick(&mut self, cx: &mut Context<'_>) {
         if self.ledger.is_new() {
-            let kept = cx.kept_slots(true).into_iter();
-            let held = kept.filter(|slot| cx.live(*slot) > 0).map(Slot::of_keys);
+            let kept = places::kept_slots(true, cx).into_iter();
+            let held = kept.filter(|slot| cx.storage().live(*slot) > 0).map(Slot::of_keys);
             let held = held.collect();
-            cx.begin_loading_proposals(&held);
+            Acceptor::begin_loading(&held, cx);
             self.ledger.begin(held);
             self.begin_retargeting(cx);
         }
@@ -164,7 +168,7 @@ impl Hints {
         let Some(purpose) = self.pages.remove(&page.job) else { return false };
         match purpose {
             PagePurpose::Ledger => {
-                cx.load_proposals(page);
+                Acceptor::load_page(page, cx);
                 self.count_page(page, cx);
                 self.count_hints(cx);
             }
@@ -189,10 +193,10 @@ impl Hints {
             Progress::Done => {
                 let records = core::mem::take(&mut replays.counted_records);
                 if !core::mem::take(&mut replays.counted).damaged {
-                    cx.correct_hint_count(slot, records);
+                    Trees::correct_hint_count(slot, records, cx);
                 }
                 self.ledger.counted(slot);
-                cx.proposals_loaded(slot);
+                Acceptor::slot_loaded(slot, cx);
             }
         }
     }
@@ -225,7 +229,7 @@ impl Hints {
             // A new walk would find the hints whose delivery is not answered yet.
             return;
         }
-        if !cx.may_transfer() {
+        if !transfers::may_step(cx) {
             return;
         }
         walk.slot = Some(slot);
@@ -245,7 +249,7 @@ impl Hints {
             return self.walk(target, cx);
         }
         let (records, progress) = walk.cursor.read(page);
-        cx.transferred(records.iter().map(|(key, record)| key.len() + record.len()).sum());
+        transfers::charge(records.iter().map(|(key, record)| key.len() + record.len()).sum(), cx);
         let owners = cx.counted_owners(slot);
         let mut to_retarget = Vec::new();
         for (key, record) in records {

@@ -5,6 +5,7 @@ use crate::{
     Knob,
     base::ids::Lsn,
     knob,
+    local::replica::transfers,
     protocol::outbox::Forgets,
     records::version::{self, Record},
     records::{slot::Slot, storage::Probe},
@@ -29,29 +30,32 @@ pub(crate) fn append(
     // A record may end a proposal, and answers then wait for its position in the log.
     let skips_log = cx.store.skip_log(slot, may_skip_log && !cx.replica.acceptor.has_proposals_in(slot));
     let before = cx.before(slot, &[], &none);
-    cx.store_transferred(|cx| {
-        for (at, (key, encoded)) in records.iter().enumerate() {
-            if at.is_multiple_of(PREFETCHED_KEYS.get()) {
-                records[at..]
-                    .iter()
-                    .take(PREFETCHED_KEYS.get())
-                    .for_each(|(key, _)| cx.store.prefetch(slot, key));
+    transfers::store(
+        |cx| {
+            for (at, (key, encoded)) in records.iter().enumerate() {
+                if at.is_multiple_of(PREFETCHED_KEYS.get()) {
+                    records[at..]
+                        .iter()
+                        .take(PREFETCHED_KEYS.get())
+                        .for_each(|(key, _)| cx.store.prefetch(slot, key));
+                }
+                crate::slow_assert!(
+                    cx.store.get_from_memory(slot, key).is_none_or(|(stored, _)| stored.is_empty()),
+                    "R109: only new keys are appended"
+                );
+                let Ok(record) = Record::decode(encoded.clone()) else { return };
+                if version::amnesia(&none.record, &meta, cx.actor(), &record.seen) {
+                    cx.take_incarnation(Forgets::Told);
+                }
+                if !record.is_known_to(&none.record) {
+                    let Ok(lsn) = cx.keep(slot, key, &before, &record) else { return };
+                    last = Some(lsn);
+                }
+                on_stored(key, &record, cx);
             }
-            crate::slow_assert!(
-                cx.store.get_from_memory(slot, key).is_none_or(|(stored, _)| stored.is_empty()),
-                "R109: only new keys are appended"
-            );
-            let Ok(record) = Record::decode(encoded.clone()) else { return };
-            if version::amnesia(&none.record, &meta, cx.actor(), &record.seen) {
-                cx.take_incarnation(Forgets::Told);
-            }
-            if !record.is_known_to(&none.record) {
-                let Ok(lsn) = cx.keep(slot, key, &before, &record) else { return };
-                last = Some(lsn);
-            }
-            on_stored(key, &record, cx);
-        }
-    });
+        },
+        cx,
+    );
     cx.store.skip_log(slot, false);
     last.filter(|_| skips_log)
 }

@@ -1,6 +1,6 @@
 //! The context that every state machine of a shard gets with each input.
 
-use super::{Replica, backlog::Backlog};
+use super::Replica;
 use crate::{
     base::ids::{Actor, Epoch, Lsn, MemberNumber},
     base::{rate_limit::RateLimit, small_map::SmallMap},
@@ -11,12 +11,12 @@ use crate::{
     protocol::message::{Body, Fitness, Message, OpId},
     protocol::outbox::{Action, Event, Forgets, Outbox, Send},
     protocol::task::{Members, Step, Steps},
+    records::slot::Slot,
     records::storage::{ExpiryCursor, JobId, PageKind, PageLimit, Refusal, SpaceUse, Storage, expiry_second},
-    records::{counts::HiddenCounts, slot::Slot, tree::Sum},
     time::hlc::{Hlc, Now},
     time::{clock::Clock, timekeeper::Judgement},
 };
-use alloc::{borrow::Cow, sync::Arc};
+use alloc::sync::Arc;
 use bytes::Bytes;
 use smallvec::SmallVec;
 
@@ -41,7 +41,7 @@ pub(crate) struct Context<'a> {
     pub(crate) out: &'a mut Outbox,
     pub(crate) steps: &'a mut Steps,
     pub(super) far: &'a mut RateLimit,
-    pub(super) replica: &'a mut Replica,
+    pub(crate) replica: &'a mut Replica,
     pub(super) store: &'a mut dyn Storage,
 }
 
@@ -201,14 +201,14 @@ impl Context<'_> {
         member == self.config.me || self.liveness.is_live(member)
     }
 
-    /// Whether another server is [slow](crate::membership::liveness). Where there is a choice, others are preferred.
-    pub(crate) fn is_slow(&self, member: MemberNumber) -> bool {
-        self.liveness.is_slow(member, self.now)
+    /// Whether another server is [late](crate::membership::liveness). Where there is a choice, others are preferred.
+    pub(crate) fn is_late(&self, member: MemberNumber) -> bool {
+        self.liveness.is_late(member, self.now)
     }
 
     /// Whether a member is to be avoided because of its verdict. It may be this server.
     #[inline]
-    pub(crate) fn is_straggler(&self, member: MemberNumber) -> bool {
+    pub(crate) fn is_unfit(&self, member: MemberNumber) -> bool {
         self.fitness(member) != Fitness::Fit
     }
 
@@ -223,7 +223,7 @@ impl Context<'_> {
         let waits = [self.replica.awaits_log_since_ms(), self.replica.awaits_record_since_ms()];
         self.fitness(self.config.me) == Fitness::HungDisk
             && (waits.into_iter().flatten().any(|since_ms| since_ms + SILENT_MS <= self.now.mono_ms)
-                || self.admits() == Err(Refusal::Backlog))
+                || self.store.admits() == Err(Refusal::Backlog))
     }
 
     /// How many owners of a slot answer.
@@ -271,7 +271,7 @@ impl Context<'_> {
     pub(crate) fn is_being_copied(&self, slot: Slot) -> bool {
         self.layout_record.stage() == crate::membership::layout_log::Stage::Copy
             && self.layout_record.holders(slot).len() > self.layout.owners(slot).len()
-            && self.live(slot) >= UNCOMPARED_COPY_KEYS.get()
+            && self.store.live(slot) >= UNCOMPARED_COPY_KEYS.get()
     }
 
     /// The owners whose answers count: the current owners, plus the next owners while a layout change needs joint quorums.
@@ -315,14 +315,10 @@ impl Context<'_> {
         self.steps.push_back(step);
     }
 
-    /// Whether storage accepts writes at the moment.
-    pub(crate) fn admits(&self) -> Result<(), Refusal> {
-        self.store.admits()
-    }
-
-    /// Whether storage accepts a write for this use.
-    pub(crate) fn admits_for(&self, usage: SpaceUse) -> Result<(), Refusal> {
-        self.store.admits_for(usage)
+    /// What storage knows without a lookup. Only the replica changes it.
+    #[inline(always)]
+    pub(crate) fn storage(&self) -> &dyn Storage {
+        &*self.store
     }
 
     /// Whether storage accepts the removal of records and slots. Lack of space prevents removal only if the commit log
@@ -333,7 +329,7 @@ impl Context<'_> {
 
     /// Whether the disk is full, as this server reports it to its peers.
     pub(crate) fn reports_full(&mut self) -> bool {
-        let is_full = self.admits() == Err(Refusal::DiskFull);
+        let is_full = self.store.admits() == Err(Refusal::DiskFull);
         let since_ms = &mut self.replica.full_since_ms;
         *since_ms = is_full.then(|| since_ms.unwrap_or(self.now.mono_ms));
         is_full
@@ -342,7 +338,7 @@ impl Context<'_> {
     /// Whether storage accepts a write or proposal that another server has begun. A full disk still accepts them for
     /// [`FULL_GRACE_MS`], from its reserved space, because the sender may not know yet that the disk is full.
     pub(crate) fn admits_from_peer(&mut self, usage: SpaceUse) -> bool {
-        self.admits_for(usage).is_ok()
+        self.store.admits_for(usage).is_ok()
             || self.reports_full()
                 && self.replica.full_since_ms.is_some_and(|ms| self.now.mono_ms < ms + FULL_GRACE_MS)
     }
@@ -360,11 +356,6 @@ impl Context<'_> {
             && (!uses_reserve || self.liveness.is_exhausted(member))
     }
 
-    /// Everything at or below this position survives a power cut.
-    pub(crate) fn durable(&self) -> Lsn {
-        self.store.durable()
-    }
-
     /// Answers may rely on log positions up to this one, according to the durability setting.
     pub(crate) fn answerable(&self) -> Lsn {
         match self.config.durability {
@@ -373,12 +364,10 @@ impl Context<'_> {
         }
     }
 
-    pub(crate) fn hidden(&self, slot: Slot) -> &HiddenCounts {
-        self.store.hidden(slot)
-    }
-
-    pub(crate) fn live(&self, slot: Slot) -> u64 {
-        self.store.live(slot)
+    /// See [`Storage::prefetch`].
+    #[inline]
+    pub(crate) fn prefetch(&mut self, slot: Slot, key: &[u8]) {
+        self.store.prefetch(slot, key);
     }
 
     /// The stored form of a record, if no wait for the disk is needed. It is empty if the key has no record.
@@ -386,33 +375,9 @@ impl Context<'_> {
         self.store.get_from_memory(slot, key).map(|(record, _)| record)
     }
 
-    /// The sums of a slot's digest tree (see [`crate::records::tree`]), if they are known.
-    pub(crate) fn sums(&self, slot: Slot) -> Option<Cow<'_, [Sum]>> {
-        self.store.sums(slot)
-    }
-
-    /// The total of the slot's sums, if they are known and all are leaves: no record is a tombstone or will become collectable.
-    pub(crate) fn leaves_total(&self, slot: Slot) -> Option<u128> {
-        self.store.leaves_total(slot)
-    }
-
     /// Whether the slot's sums are known.
     pub(crate) fn has_sums(&self, slot: Slot) -> bool {
         self.store.tree_depth(slot).is_some()
-    }
-
-    /// The slots that await their resync.
-    pub(crate) fn backlog(&self) -> &Backlog {
-        &self.replica.backlog
-    }
-
-    pub(crate) fn backlog_mut(&mut self) -> &mut Backlog {
-        &mut self.replica.backlog
-    }
-
-    /// See [`Storage::recovered_time`].
-    pub(crate) fn recovered_time(&self, slot: Slot) -> Hlc {
-        self.store.recovered_time(slot)
     }
 
     /// See [`Storage::page_expiring`].
@@ -424,11 +389,6 @@ impl Context<'_> {
         limit: PageLimit,
     ) -> JobId {
         self.store.page_expiring(slot, expiry_second(end), from, limit)
-    }
-
-    /// Whether reading a page of a slot would close a memtable.
-    pub(crate) fn page_is_costly(&self, slot: Slot) -> bool {
-        self.store.page_is_costly(slot)
     }
 
     /// See [`Storage::page_for`].

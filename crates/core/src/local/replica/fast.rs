@@ -13,6 +13,8 @@ use crate::{
     base::ids::{Lsn, MemberNumber},
     bug::Bug,
     limits::{RECORD_BYTES, TREE_DEPTH},
+    local::replica::DecisionWaiters,
+    local::replica::Trees,
     protocol::message::{Body, OpId, ReadVerdict, Terms},
     records::key::is_namespaced,
     records::tree::{self, Fingerprint, Item, SumProof},
@@ -64,17 +66,17 @@ impl Overwrite {
         cx: &mut Context<'_>,
     ) -> Result<Lsn, SlowReason> {
         if matches!(over, [WITH_DIGEST | WITH_PROOF, ..]) || !is_unchanged {
-            return cx.store_overwrite((slot, key), (over, change, record));
+            return store_overwrite((slot, key), (over, change, record), cx);
         }
         // This server still owns the slot: a new layout ends all fast operations.
         let meta = cx.stored_meta(slot);
         SlowReason::Record.unless(Record::time_of(record) > Some(meta.fence.max(meta.watermark)))?;
         SlowReason::IncompleteSlot.unless(!cx.withholds(slot))?;
         SlowReason::Proposal.unless(!cx.replica.acceptor.holds_proposal(slot, key))?;
-        SlowReason::Backpressure.unless(cx.admits().is_ok())?;
+        SlowReason::Backpressure.unless(cx.storage().admits().is_ok())?;
         cx.allows_fast(slot, key, RecordUse::Local)?;
         crate::slow_assert!(cx.store.get_from_memory(slot, key).is_none_or(|it| it.0.starts_with(over)));
-        let sums = cx.tree_changed(slot, key, 0, Item::default(), Item::of_leaf(change));
+        let sums = Trees::changed(slot, key, 0, Item::default(), Item::of_leaf(change), cx);
         Ok(cx.store.apply(slot, &[Mutation::Put { key, record, live: 0, sums: &sums }]))
     }
 
@@ -82,6 +84,13 @@ impl Overwrite {
     pub(crate) fn into_body(self, op: OpId, terms: Terms, key: Bytes) -> Body {
         Body::Overwrite { op, terms, key, over: self.over, change: self.change, record: self.record }
     }
+}
+
+/// The encoded form of a write, for a message.
+pub(crate) fn encode(write: &Write, cx: &mut Context<'_>) -> Bytes {
+    cx.replica.scratch.clear();
+    write.encode(&mut cx.replica.scratch);
+    cx.replica.copies.of(&cx.replica.scratch)
 }
 
 impl Context<'_> {
@@ -112,7 +121,7 @@ impl Context<'_> {
         match usage {
             RecordUse::Local => {}
             RecordUse::LocalQuorumRead { is_strict } | RecordUse::Read { is_strict } => {
-                SlowReason::Proposal.unless(!self.awaits_decision(slot, key, is_strict))?;
+                SlowReason::Proposal.unless(!DecisionWaiters::must_wait(slot, key, is_strict, self))?;
                 SlowReason::Proposal.unless(!NotedIntents::may_delay_read(slot, key, self))?;
                 // Without its record, the key counts as older than any flush.
                 let may_be_flushed =
@@ -122,7 +131,7 @@ impl Context<'_> {
             RecordUse::Write(time) => {
                 SlowReason::Proposal.unless(!self.replica.acceptor.holds_proposal(slot, key))?;
                 SlowReason::Proposal.unless(Offers::may_check(slot, key, self))?;
-                SlowReason::Backpressure.unless(self.admits().is_ok())?;
+                SlowReason::Backpressure.unless(self.store.admits().is_ok())?;
                 let meta = self.stored_meta(slot);
                 SlowReason::Record.unless(time > meta.fence.max(meta.watermark))?;
             }
@@ -152,213 +161,219 @@ impl Context<'_> {
     pub(crate) fn release_copies(&mut self) {
         self.replica.copies.release();
     }
+}
 
-    /// The digest of a stored record that has at most one version.
-    pub(crate) fn fast_digest(&self, slot: Slot, key: &[u8], stored: &Bytes) -> Result<u128, SlowReason> {
-        let RecordHeader { seen, mark, .. } = &RecordHeader::of(stored).ok_or(SlowReason::Record)?;
-        Ok(self.layout.spec().digest_key.digest_of(slot, key, seen, *mark, None))
+/// The digest of a stored record that has at most one version.
+pub(crate) fn stored_digest(
+    slot: Slot,
+    key: &[u8],
+    stored: &Bytes,
+    cx: &Context<'_>,
+) -> Result<u128, SlowReason> {
+    let RecordHeader { seen, mark, .. } = &RecordHeader::of(stored).ok_or(SlowReason::Record)?;
+    Ok(cx.layout.spec().digest_key.digest_of(slot, key, seen, *mark, None))
+}
+
+/// Answers another server's read if this replica has the same record. With a proof that holds here, that takes no lookup.
+pub(crate) fn try_read(
+    from: MemberNumber,
+    op: OpId,
+    (slot, key): (Slot, &[u8]),
+    digest: Fingerprint,
+    is_strict: bool,
+    cx: &mut Context<'_>,
+) -> Result<(), SlowReason> {
+    if !matches!(digest, Fingerprint::Proof(proof) if proof.confirms(slot, key, is_strict, cx)) {
+        let stored = cx.fast_record(slot, key, RecordUse::Read { is_strict })?;
+        let is_same = Fingerprint::Digest(stored_digest(slot, key, &stored, cx)?) == digest;
+        SlowReason::Record.unless(is_same || cx.config.bug.is(Bug::DigestNotCompared))?;
     }
+    let verdict = ReadVerdict::Same { stamp: cx.stamp(slot) };
+    cx.send(from, Some(slot), 0, Body::ReadAck { op, verdict });
+    Ok(())
+}
 
-    /// Answers another server's read if this replica has the same record. With a proof that holds here, that takes no lookup.
-    pub(crate) fn try_fast_read(
-        &mut self,
-        from: MemberNumber,
-        op: OpId,
-        (slot, key): (Slot, &[u8]),
-        digest: Fingerprint,
-        is_strict: bool,
-    ) -> Result<(), SlowReason> {
-        if !matches!(digest, Fingerprint::Proof(proof) if proof.confirms(slot, key, is_strict, self)) {
-            let stored = self.fast_record(slot, key, RecordUse::Read { is_strict })?;
-            let is_same = Fingerprint::Digest(self.fast_digest(slot, key, &stored)?) == digest;
-            SlowReason::Record.unless(is_same || self.config.bug.is(Bug::DigestNotCompared))?;
+/// Answers a [`Body::DirectRead`].
+#[inline]
+pub(crate) fn try_direct_read(
+    from: MemberNumber,
+    op: OpId,
+    (slot, key): (Slot, &[u8]),
+    is_whole: bool,
+    is_strict: bool,
+    cx: &mut Context<'_>,
+) -> Result<(), SlowReason> {
+    let stored = cx.fast_record(slot, key, RecordUse::Read { is_strict })?;
+    let (record, watermark) =
+        (if is_whole { stored } else { Record::head_of(stored) }, cx.stamp(slot).watermark);
+    cx.send(from, Some(slot), 0, Body::DirectReadAck { op, watermark, is_whole, record });
+    Ok(())
+}
+
+/// Stores and acknowledges another server's write if it replaces the whole record.
+pub(crate) fn try_write(
+    sender: (MemberNumber, OpId, Terms),
+    slot: Slot,
+    write: &Write,
+    cx: &mut Context<'_>,
+) -> Result<(), SlowReason> {
+    // A write with this server's dot may reveal that this server has forgotten the write. Only the slow path checks that.
+    SlowReason::Record.unless(write.dot.actor != cx.actor())?;
+    let stored = cx.fast_record(slot, &write.key, RecordUse::Write(write.time))?;
+    let before = RecordHeader::of(&stored).ok_or(SlowReason::Record)?;
+    let overwrite = prepare_overwrite(slot, write, &stored, &before, cx).ok_or(SlowReason::Record)?;
+    try_overwrite(sender, (slot, &write.key), overwrite.parts(), cx)
+}
+
+/// Stores and acknowledges another server's overwrite. Equal records imply that an offer is acceptable.
+#[inline(always)]
+pub(crate) fn try_overwrite(
+    sender: (MemberNumber, OpId, Terms),
+    (slot, key): (Slot, &[u8]),
+    parts: (&[u8], u128, &[u8]),
+    cx: &mut Context<'_>,
+) -> Result<(), SlowReason> {
+    let lsn = store_overwrite((slot, key), parts, cx)?;
+    cx.acknowledge(sender, slot, lsn, false);
+    Ok(())
+}
+
+/// Stores the record that a coordinator has computed, if this replica's record is the one that it was computed from.
+pub(crate) fn store_overwrite(
+    (slot, key): (Slot, &[u8]),
+    (over, change, record): (&[u8], u128, &[u8]),
+    cx: &mut Context<'_>,
+) -> Result<Lsn, SlowReason> {
+    if let [WITH_PROOF, over @ ..] = over {
+        return store_proven_overwrite((slot, key), (over, change, record), cx);
+    }
+    let time = Record::time_of(record).ok_or(SlowReason::Record)?;
+    let stored = cx.fast_record(slot, key, RecordUse::Write(time))?;
+    let new = Record::glance(record).ok_or(SlowReason::Record)?;
+    let has_version = new.value.is_some();
+    let is_blind = cx.config.bug.is(Bug::OverwriteNotCompared) && !stored.is_empty();
+    let is_same = |head: &[u8]| stored.starts_with(head) && head.is_empty() == stored.is_empty() || is_blind;
+    let (live, old, new) = match over.split_first() {
+        Some((&WITH_DIGEST, rest)) => {
+            let (digest, head) = rest.split_first_chunk().ok_or(SlowReason::Record)?;
+            SlowReason::Record.unless(is_same(head))?;
+            let old = Record::glance(&stored).ok_or(SlowReason::Record)?;
+            let (digest, had_version) = (u128::from_le_bytes(*digest), old.value.is_some());
+            let item = |hi| Item::of_parts(digest, had_version, old.expires_ms, hi);
+            let new = Item::of_parts(digest.wrapping_add(change), has_version, new.expires_ms, time);
+            let live = i8::from(has_version) - i8::from(had_version);
+            (live, Record::time_of(&stored).map_or(Item::default(), item), new)
         }
-        let verdict = ReadVerdict::Same { stamp: self.stamp(slot) };
-        self.send(from, Some(slot), 0, Body::ReadAck { op, verdict });
-        Ok(())
-    }
-
-    /// Answers a [`Body::DirectRead`].
-    #[inline]
-    pub(crate) fn try_direct_read(
-        &mut self,
-        from: MemberNumber,
-        op: OpId,
-        (slot, key): (Slot, &[u8]),
-        is_whole: bool,
-        is_strict: bool,
-    ) -> Result<(), SlowReason> {
-        let stored = self.fast_record(slot, key, RecordUse::Read { is_strict })?;
-        let (record, watermark) =
-            (if is_whole { stored } else { Record::head_of(stored) }, self.stamp(slot).watermark);
-        self.send(from, Some(slot), 0, Body::DirectReadAck { op, watermark, is_whole, record });
-        Ok(())
-    }
-
-    /// Stores and acknowledges another server's write if it replaces the whole record.
-    pub(crate) fn try_fast_write(
-        &mut self,
-        sender: (MemberNumber, OpId, Terms),
-        slot: Slot,
-        write: &Write,
-    ) -> Result<(), SlowReason> {
-        // A write with this server's dot may reveal that this server has forgotten the write. Only the slow path checks that.
-        SlowReason::Record.unless(write.dot.actor != self.actor())?;
-        let stored = self.fast_record(slot, &write.key, RecordUse::Write(write.time))?;
-        let before = RecordHeader::of(&stored).ok_or(SlowReason::Record)?;
-        let overwrite = self.prepare_overwrite(slot, write, &stored, &before).ok_or(SlowReason::Record)?;
-        self.try_fast_overwrite(sender, (slot, &write.key), overwrite.parts())
-    }
-
-    /// Stores and acknowledges another server's overwrite. Equal records imply that an offer is acceptable.
-    #[inline(always)]
-    pub(crate) fn try_fast_overwrite(
-        &mut self,
-        sender: (MemberNumber, OpId, Terms),
-        (slot, key): (Slot, &[u8]),
-        parts: (&[u8], u128, &[u8]),
-    ) -> Result<(), SlowReason> {
-        let lsn = self.store_overwrite((slot, key), parts)?;
-        self.acknowledge(sender, slot, lsn, false);
-        Ok(())
-    }
-
-    /// Stores the record that a coordinator has computed, if this replica's record is the one that it was computed from.
-    pub(crate) fn store_overwrite(
-        &mut self,
-        (slot, key): (Slot, &[u8]),
-        (over, change, record): (&[u8], u128, &[u8]),
-    ) -> Result<Lsn, SlowReason> {
-        if let [WITH_PROOF, over @ ..] = over {
-            return self.store_proven_overwrite((slot, key), (over, change, record));
+        Some(_) if is_same(over) && has_version && new.expires_ms.is_none() => {
+            (0, Item::default(), Item::of_leaf(change))
         }
-        let time = Record::time_of(record).ok_or(SlowReason::Record)?;
-        let stored = self.fast_record(slot, key, RecordUse::Write(time))?;
-        let new = Record::glance(record).ok_or(SlowReason::Record)?;
-        let has_version = new.value.is_some();
-        let is_blind = self.config.bug.is(Bug::OverwriteNotCompared) && !stored.is_empty();
-        let is_same =
-            |head: &[u8]| stored.starts_with(head) && head.is_empty() == stored.is_empty() || is_blind;
-        let (live, old, new) = match over.split_first() {
-            Some((&WITH_DIGEST, rest)) => {
-                let (digest, head) = rest.split_first_chunk().ok_or(SlowReason::Record)?;
-                SlowReason::Record.unless(is_same(head))?;
-                let old = Record::glance(&stored).ok_or(SlowReason::Record)?;
-                let (digest, had_version) = (u128::from_le_bytes(*digest), old.value.is_some());
-                let item = |hi| Item::of_parts(digest, had_version, old.expires_ms, hi);
-                let new = Item::of_parts(digest.wrapping_add(change), has_version, new.expires_ms, time);
-                let live = i8::from(has_version) - i8::from(had_version);
-                (live, Record::time_of(&stored).map_or(Item::default(), item), new)
-            }
-            Some(_) if is_same(over) && has_version && new.expires_ms.is_none() => {
-                (0, Item::default(), Item::of_leaf(change))
-            }
-            _ => return Err(SlowReason::Record),
+        _ => return Err(SlowReason::Record),
+    };
+    crate::slow_assert!(is_blind || is_overwritten((slot, key), &stored, record, (old, new), cx));
+    let sums = Trees::changed(slot, key, live, old, new, cx);
+    Ok(cx.store.apply(slot, &[Mutation::Put { key, record, live, sums: &sums }]))
+}
+
+/// Stores a coordinator's record without a lookup, if its proof holds here. Otherwise compares the records.
+#[inline(never)]
+fn store_proven_overwrite(
+    (slot, key): (Slot, &[u8]),
+    (over, change, record): (&[u8], u128, &[u8]),
+    cx: &mut Context<'_>,
+) -> Result<Lsn, SlowReason> {
+    let (proof, over) = SumProof::decode(over).ok_or(SlowReason::Record)?;
+    SlowReason::Record.unless(over.first() != Some(&WITH_PROOF))?;
+    let holds = cx.storage().sums(slot).is_some_and(|sums| proof.holds_for(&sums));
+    if !(holds || cx.config.bug.is(Bug::SumNotCompared)) {
+        return store_overwrite((slot, key), (over, change, record), cx);
+    }
+    let time = Record::time_of(record).ok_or(SlowReason::Record)?;
+    cx.allows_fast(slot, key, RecordUse::Write(time))?;
+    let new = Record::glance(record).ok_or(SlowReason::Record)?;
+    let has_version = new.value.is_some();
+    let (old, live) = (proof.item(), i8::from(has_version) - i8::from(proof.had_version));
+    let new = Item::of_parts(old.digest.wrapping_add(change), has_version, new.expires_ms, time);
+    let sums = Trees::changed(slot, key, live, old, new, cx);
+    cx.replica.writes_without_lookup += 1;
+    Ok(cx.store.apply(slot, &[Mutation::Put { key, record, live, sums: &sums }]))
+}
+
+/// Puts the proof for a record before `over`. The buffer is overwritten.
+#[cold]
+fn add_proof(
+    (slot, key): (Slot, &[u8]),
+    old: (Item, bool),
+    over: &mut Bytes,
+    buffer: &mut Vec<u8>,
+    cx: &mut Context<'_>,
+) {
+    let hash = tree::key_hash(&cx.layout.spec().digest_key, key);
+    let Some(proof) = cx.storage().sums(slot).and_then(|sums| SumProof::new(old, hash, &sums)) else {
+        return;
+    };
+    buffer.clear();
+    buffer.push(WITH_PROOF);
+    proof.encode(buffer);
+    buffer.extend_from_slice(over);
+    *over = cx.replica.copies.of(buffer);
+}
+
+/// Whether the slow path would store the same record, and change the sums as these items do.
+fn is_overwritten(
+    (slot, key): (Slot, &[u8]),
+    old: &Bytes,
+    new: &[u8],
+    items: (Item, Item),
+    cx: &Context<'_>,
+) -> bool {
+    let new = Bytes::copy_from_slice(new);
+    let write = Write::from_record(Bytes::copy_from_slice(key), new.clone(), cx.layout.epoch());
+    let item = |stored: &Bytes| cx.item(slot, key, &Record::decode(stored.clone()).unwrap_or_default());
+    let sums = |(old, new)| tree::delta(old, new, 0, TREE_DEPTH);
+    write.is_some_and(|write| is_joined(old, &write, &new))
+        && (cx.config.bug.is(Bug::SumsNotKept) || sums(items) == sums((item(old), item(&new))))
+}
+
+/// The overwrite of a stored record by a write, if the write replaces everything that the record holds. Nothing is stored.
+pub(crate) fn prepare_overwrite(
+    slot: Slot,
+    write: &Write,
+    stored: &Bytes,
+    before: &RecordHeader,
+    cx: &mut Context<'_>,
+) -> Option<Overwrite> {
+    let after = before.after(write)?;
+    let mut encoded = core::mem::take(&mut cx.replica.scratch);
+    encoded.clear();
+    write.encode_alone(&after.seen, &mut encoded);
+    crate::slow_assert!(is_joined(stored, write, &encoded), "the fast path gives the same record");
+    let overwrite = (encoded.len() <= RECORD_BYTES).then(|| {
+        let digest_key = &cx.layout.spec().digest_key;
+        let item = |header| Item::of_header(digest_key, slot, &write.key, header);
+        let (old, new) = (item(before), item(&after));
+        let (mut over, record) = if before.is_lasting() && after.is_lasting() && write.lo == write.dot.counter
+        {
+            (stored.slice(..before.head), cx.replica.copies.of(&encoded))
+        } else {
+            let length = encoded.len();
+            encoded.push(WITH_DIGEST);
+            encoded.extend_from_slice(&old.digest.to_le_bytes());
+            encoded.extend_from_slice(&stored[..before.head]);
+            let mut over = cx.replica.copies.of(&encoded);
+            let record = over.split_to(length);
+            (over, record)
         };
-        crate::slow_assert!(is_blind || self.is_overwritten((slot, key), &stored, record, (old, new)));
-        let sums = self.tree_changed(slot, key, live, old, new);
-        Ok(self.store.apply(slot, &[Mutation::Put { key, record, live, sums: &sums }]))
-    }
-
-    /// Stores a coordinator's record without a lookup, if its proof holds here. Otherwise compares the records.
-    #[inline(never)]
-    fn store_proven_overwrite(
-        &mut self,
-        (slot, key): (Slot, &[u8]),
-        (over, change, record): (&[u8], u128, &[u8]),
-    ) -> Result<Lsn, SlowReason> {
-        let (proof, over) = SumProof::decode(over).ok_or(SlowReason::Record)?;
-        SlowReason::Record.unless(over.first() != Some(&WITH_PROOF))?;
-        let holds = self.sums(slot).is_some_and(|sums| proof.holds_for(&sums));
-        if !(holds || self.config.bug.is(Bug::SumNotCompared)) {
-            return self.store_overwrite((slot, key), (over, change, record));
+        // A proof costs bytes and time, which pays only if lookups may need the disk.
+        if cx.now.mono_ms < cx.replica.parked.cold_until_ms {
+            add_proof((slot, &write.key), (old, before.has_version), &mut over, &mut encoded, cx);
         }
-        let time = Record::time_of(record).ok_or(SlowReason::Record)?;
-        self.allows_fast(slot, key, RecordUse::Write(time))?;
-        let new = Record::glance(record).ok_or(SlowReason::Record)?;
-        let has_version = new.value.is_some();
-        let (old, live) = (proof.item(), i8::from(has_version) - i8::from(proof.had_version));
-        let new = Item::of_parts(old.digest.wrapping_add(change), has_version, new.expires_ms, time);
-        let sums = self.tree_changed(slot, key, live, old, new);
-        self.replica.writes_without_lookup += 1;
-        Ok(self.store.apply(slot, &[Mutation::Put { key, record, live, sums: &sums }]))
+        Overwrite { over, change: new.digest.wrapping_sub(old.digest), record }
+    });
+    // As on the slow path: a large buffer may still contain the deleted value.
+    if after.has_version || encoded.capacity() <= SCRATCH_BYTES {
+        cx.replica.scratch = encoded;
     }
-
-    /// Puts the proof for a record before `over`. The buffer is overwritten.
-    #[cold]
-    fn add_proof(
-        &mut self,
-        (slot, key): (Slot, &[u8]),
-        old: (Item, bool),
-        over: &mut Bytes,
-        buffer: &mut Vec<u8>,
-    ) {
-        let hash = tree::key_hash(&self.layout.spec().digest_key, key);
-        let Some(proof) = self.sums(slot).and_then(|sums| SumProof::new(old, hash, &sums)) else { return };
-        buffer.clear();
-        buffer.push(WITH_PROOF);
-        proof.encode(buffer);
-        buffer.extend_from_slice(over);
-        *over = self.replica.copies.of(buffer);
-    }
-
-    /// Whether the slow path would store the same record, and change the sums as these items do.
-    fn is_overwritten(
-        &self,
-        (slot, key): (Slot, &[u8]),
-        old: &Bytes,
-        new: &[u8],
-        items: (Item, Item),
-    ) -> bool {
-        let new = Bytes::copy_from_slice(new);
-        let write = Write::from_record(Bytes::copy_from_slice(key), new.clone(), self.layout.epoch());
-        let item = |stored: &Bytes| self.item(slot, key, &Record::decode(stored.clone()).unwrap_or_default());
-        let sums = |(old, new)| tree::delta(old, new, 0, TREE_DEPTH);
-        write.is_some_and(|write| is_joined(old, &write, &new))
-            && (self.config.bug.is(Bug::SumsNotKept) || sums(items) == sums((item(old), item(&new))))
-    }
-
-    /// The overwrite of a stored record by a write, if the write replaces everything that the record holds. Nothing is stored.
-    pub(crate) fn prepare_overwrite(
-        &mut self,
-        slot: Slot,
-        write: &Write,
-        stored: &Bytes,
-        before: &RecordHeader,
-    ) -> Option<Overwrite> {
-        let after = before.after(write)?;
-        let mut encoded = core::mem::take(&mut self.replica.scratch);
-        encoded.clear();
-        write.encode_alone(&after.seen, &mut encoded);
-        crate::slow_assert!(is_joined(stored, write, &encoded), "the fast path gives the same record");
-        let overwrite = (encoded.len() <= RECORD_BYTES).then(|| {
-            let digest_key = &self.layout.spec().digest_key;
-            let item = |header| Item::of_header(digest_key, slot, &write.key, header);
-            let (old, new) = (item(before), item(&after));
-            let (mut over, record) =
-                if before.is_lasting() && after.is_lasting() && write.lo == write.dot.counter {
-                    (stored.slice(..before.head), self.replica.copies.of(&encoded))
-                } else {
-                    let length = encoded.len();
-                    encoded.push(WITH_DIGEST);
-                    encoded.extend_from_slice(&old.digest.to_le_bytes());
-                    encoded.extend_from_slice(&stored[..before.head]);
-                    let mut over = self.replica.copies.of(&encoded);
-                    let record = over.split_to(length);
-                    (over, record)
-                };
-            // A proof costs bytes and time, which pays only if lookups may need the disk.
-            if self.now.mono_ms < self.replica.parked.cold_until_ms {
-                self.add_proof((slot, &write.key), (old, before.has_version), &mut over, &mut encoded);
-            }
-            Overwrite { over, change: new.digest.wrapping_sub(old.digest), record }
-        });
-        // As on the slow path: a large buffer may still contain the deleted value.
-        if after.has_version || encoded.capacity() <= SCRATCH_BYTES {
-            self.replica.scratch = encoded;
-        }
-        overwrite
-    }
+    overwrite
 }
 
 /// Whether the stored record `after` is the join of `before` and `write`.

@@ -8,6 +8,7 @@ use crate::{
     base::ids::Dot,
     changes::flush::FlushMarker,
     knob,
+    local::replica::Trees,
     records::{key::Databases, slot::Slot, version::Record},
     time::hlc::Hlc,
 };
@@ -71,10 +72,10 @@ impl FlushRemovals {
 
     /// Whether a removal will begin as soon as the GC watermark has passed the flush. All owners have about the same counters.
     pub(crate) fn is_expected(slot: Slot, marker: &FlushMarker, cx: &Context<'_>) -> bool {
-        let (counts, all) = (cx.hidden(slot), Databases::All(Some(marker.namespace)));
+        let (counts, all) = (cx.storage().hidden(slot), Databases::All(Some(marker.namespace)));
         let flushed = counts.keys_in(0, all) - marker.discount(counts).keys_in(0, all);
         flushed > cx.config.capacity.large_slot_keys
-            && flushed.saturating_mul(FLUSHED_PART.get()) >= cx.live(slot)
+            && flushed.saturating_mul(FLUSHED_PART.get()) >= cx.storage().live(slot)
             && cx.replica.removals.0.get(&slot).and_then(|it| it.cutoff) != marker.last_cutoff()
             && cx.config.gc
     }
@@ -92,7 +93,7 @@ impl FlushRemovals {
         let running = Some((RemovalPhase::Filtering, Arc::clone(&records)));
         cx.replica.removals.0.insert(slot, SlotRemovals { running, cutoff, unchanged_since: None });
         cx.replica.audits.records_lost(slot);
-        cx.drop_count(slot);
+        Trees::drop_count(slot, cx);
         let is_flushed = move |key: &[u8], stored: &[u8]| {
             Record::decode(Bytes::copy_from_slice(stored)).is_ok_and(|record| records.include(key, &record))
         };
@@ -113,7 +114,7 @@ impl FlushRemovals {
                     cx.replica.acceptor.records_lost(slot);
                     cx.replica.names.forget(slot);
                     ObservedSlots::index_again(slot, cx);
-                    cx.drop_count(slot);
+                    Trees::drop_count(slot, cx);
                     *phase = RemovalPhase::Sweeping;
                     unswept.push(slot);
                 }

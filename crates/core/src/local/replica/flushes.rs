@@ -1,10 +1,14 @@
 //! What an owner knows of the flushes of its namespaces, for reads and listings outside of batches (rule R88).
 
-use super::{Context, batch::load};
+use super::{Context, proposals::loaded::load};
 use crate::{
     bug::Bug,
     changes::flush::{FlushMarker, latest_origin},
-    records::{key, slot::Slot, version::Record},
+    local::replica::places,
+    local::replica::proposals::Acceptor,
+    records::key,
+    records::slot::Slot,
+    records::version::Record,
 };
 use alloc::{collections::BTreeMap, sync::Arc, vec::Vec};
 use bytes::Bytes;
@@ -34,7 +38,9 @@ impl FlushMarkers {
 
     /// Lets [`FlushMarkers::unreclaimed`] include the flushes before a restart.
     pub(crate) fn track_all(cx: &mut Context<'_>) {
-        let slots = cx.summed_slots(0).map(|(_, slot)| slot).filter(|slot| cx.hidden(*slot).has_namespace());
+        let slots = places::summed_slots(0, cx)
+            .map(|(_, slot)| slot)
+            .filter(|slot| cx.storage().hidden(*slot).has_namespace());
         for slot in Vec::from_iter(slots) {
             cx.replica.flushes.entry(slot);
         }
@@ -86,7 +92,7 @@ impl KnownFlushes {
         {
             return KnownFlushes::Unknown;
         }
-        if cx.undecided_keys(slot).is_none() { KnownFlushes::Unknown } else { known }
+        if Acceptor::undecided_keys(slot, cx).is_none() { KnownFlushes::Unknown } else { known }
     }
 
     pub(crate) fn marker(&self) -> Option<&FlushMarker> {

@@ -98,7 +98,7 @@ impl Growth {
     ///
     /// An owner gives more of its reserve than a proposer, which cannot know how much the others have left.
     pub(crate) fn is_admitted(self, repeats: bool, cx: &Context<'_>) -> bool {
-        (self.shrinks(1) || repeats && self.is_within(0)) && cx.admits_for(SpaceUse::Delete).is_ok()
+        (self.shrinks(1) || repeats && self.is_within(0)) && cx.storage().admits_for(SpaceUse::Delete).is_ok()
     }
 }
 

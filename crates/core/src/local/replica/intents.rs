@@ -8,6 +8,7 @@ use crate::{
     bug::Bug,
     changes::rename::RenameIntent,
     limits::{INTENT_WAIT_MS, NOTED_INTENTS},
+    local::replica::places,
     records::key::{self, RenameKey},
     records::version::{Record, Write},
     records::{slot::Slot, storage::Page},
@@ -97,7 +98,7 @@ impl NotedIntents {
     /// After a start, queues the slots that may have intents.
     pub(crate) fn begin_start_scan(cx: &mut Context<'_>) {
         if cx.replica.intents.start_scan == StartScan::NotBegun {
-            let slots = cx.summed_slots(0).map(|(_, slot)| slot);
+            let slots = places::summed_slots(0, cx).map(|(_, slot)| slot);
             let mut slots = slots.filter(|slot| has_lasting_internal_keys(*slot, cx)).collect();
             cx.replica.intents.unscanned.append(&mut slots);
             cx.replica.intents.start_scan = StartScan::Running;
@@ -197,7 +198,7 @@ fn source_in(key: &[u8], intent: &Record) -> Option<Bytes> {
 
 /// Whether a slot may have pages or intents, which never expire. Receipts of `RENAME` expire, and may be in all slots.
 pub(crate) fn has_lasting_internal_keys(slot: Slot, cx: &Context<'_>) -> bool {
-    let hidden = cx.hidden(slot);
+    let hidden = cx.storage().hidden(slot);
     // Expiries are counted only while the sums are known. The policy is an internal key too.
     hidden.internal() > 0
         && (hidden.has_lasting_internal() || !cx.has_sums(slot))

@@ -2,11 +2,13 @@
 //!
 //! A write is either already known, refused, or joined as a whole (rule R4). Records are joined under rule R5.
 
-use super::{Context, Current, KnownFlushes, Offers, decision};
+use super::{Context, Current, KnownFlushes, Offers, proposals::decision};
 use crate::{
     base::ids::{Lsn, MemberNumber},
     bug::Bug,
     limits::HEDGE_MS,
+    local::replica::proposals::Acceptor,
+    local::replica::transfers,
     protocol::message::{
         Body, Fitness, OpId, ReadVerdict, RepairVerdict, StampedRecord, Terms, WriteVerdict,
     },
@@ -48,7 +50,7 @@ impl Context<'_> {
             Err(verdict) => {
                 // If the log or flushes are behind, `TooOld` makes the coordinator send the write again.
                 let later =
-                    verdict == WriteVerdict::Refused && self.admits_for(usage) == Err(Refusal::Backlog);
+                    verdict == WriteVerdict::Refused && self.store.admits_for(usage) == Err(Refusal::Backlog);
                 let verdict = terms.refusal(if later { WriteVerdict::TooOld } else { verdict });
                 self.send(from, Some(slot), 0, Body::WriteAck { op, verdict });
             }
@@ -177,7 +179,7 @@ impl Context<'_> {
     /// A strict read awaits its repair, which may therefore use the disk's reserve. It does so only if the other owners may be too few:
     /// otherwise reads would use up the reserve of a single full disk.
     pub(crate) fn use_of_repair(&mut self, slot: Slot, is_awaited: bool) -> SpaceUse {
-        if !is_awaited || self.admits().is_ok() {
+        if !is_awaited || self.store.admits().is_ok() {
             return SpaceUse::Data;
         }
         // The others may have become full at the same moment, and not have told yet.
@@ -235,7 +237,7 @@ impl Context<'_> {
             current.record.join(&record);
             changed = true;
         }
-        let verdict = if self.may_tie_with_proposal(slot, key, current.record.mark) {
+        let verdict = if Acceptor::may_tie_with_proposal(slot, key, current.record.mark, self) {
             RepairVerdict::Again { fence: meta.fence, watermark: meta.watermark }
         } else if current.record.mark > highest {
             RepairVerdict::Newer
@@ -246,10 +248,10 @@ impl Context<'_> {
             return Ok((current.lsn, verdict));
         }
         let usage = if current.record.versions.is_empty() { SpaceUse::Delete } else { usage };
-        if self.admits_for(usage.for_key(key)).is_err() {
+        if self.store.admits_for(usage.for_key(key)).is_err() {
             return Err(RepairVerdict::Refused);
         }
-        let kept = self.store_transferred(|cx| cx.keep(slot, key, &before, &current.record));
+        let kept = transfers::store(|cx| cx.keep(slot, key, &before, &current.record), self);
         let lsn = kept.map_err(|_| RepairVerdict::Refused)?;
         self.queue_step(Step::Joined(slot));
         self.out.events.push(Event::ReadRepair);

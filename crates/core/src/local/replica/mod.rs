@@ -11,7 +11,7 @@
 //! | `slot_meta` | slot metadata, and which slots are not complete |
 //! | `join` | writes and records of other servers, under the rules R4 and R5 |
 //! | `fast`, `slow_reason` | the fast path, its guard, and why requests leave it |
-//! | `paxos` | the Paxos acceptor: promises, and accepted proposals that are not in the records yet |
+//! | `proposals` | the promises of Paxos, and accepted batches that are not in the records yet |
 //! | `growth` | which changes shrink collections, and may use the reserve of the disk |
 //! | `offers` | whether an owner accepts an offered write, and the dots of its own offers |
 //! | `recent` | the hash table for promises |
@@ -42,7 +42,7 @@ mod audited;
 mod backlog;
 pub(crate) mod bulk;
 mod expiries;
-mod fast;
+pub(crate) mod fast;
 mod flush_removal;
 mod flushes;
 mod growth;
@@ -52,7 +52,7 @@ mod names;
 mod observers;
 mod offers;
 mod pinning;
-mod places;
+pub(crate) mod places;
 pub(crate) mod quota;
 mod range_sums;
 mod reader;
@@ -64,8 +64,8 @@ mod slot_meta;
 mod slow_reason;
 pub(crate) mod uses;
 
-mod paxos;
-mod transfers;
+pub(crate) mod proposals;
+pub(crate) mod transfers;
 mod trees;
 mod waiting;
 
@@ -80,26 +80,25 @@ pub(crate) use intents::{NotedIntents, has_lasting_internal_keys};
 pub(crate) use names::{IndexState, KeySummary, NameIndexes};
 pub(crate) use observers::{ObservedSlots, UNCHANGED};
 pub(crate) use offers::Offers;
-pub use paxos::NamespaceReadStats;
-pub(crate) use paxos::{Leases, Replaced, batch, decision};
+pub(crate) use proposals::Leases;
+pub use proposals::NamespaceReadStats;
 pub(crate) use reader::{Cursor, Progress};
 pub(crate) use recent::hash as key_hash;
 pub(crate) use record::Current;
 pub(crate) use slot_meta::Partial;
 pub use slow_reason::{SlowCounts, SlowPathStats, SlowReason};
-pub(crate) use waiting::{LookupResult, refusal};
+pub(crate) use waiting::{DecisionWaiters, LookupResult, Parked, refusal};
 
+use super::{audit::Audits, config::ShardConfig};
 use crate::{
-    base::{copies::Copies, small_map::SmallMap, transfers::TransferScheduler},
-    local::{audit::Audits, config::ShardConfig},
+    base::copies::Copies, base::small_map::SmallMap, base::transfers::TransferScheduler,
     records::key::Namespace,
 };
 use alloc::vec::Vec;
-
-use paxos::Acceptor;
+use proposals::Acceptor;
 use slot_meta::Partials;
-use trees::Trees;
-use waiting::{DecisionWaiters, LogWaiters, Parked};
+pub(crate) use trees::Trees;
+use waiting::LogWaiters;
 
 /// The state of a shard's replica.
 #[derive(Debug, Default)]

@@ -130,7 +130,7 @@ impl NameIndexes {
             return if index.scan.is_some() { IndexState::Building } else { IndexState::Ready };
         }
         if !(1..=cx.config.capacity.large_slot_keys)
-            .contains(&cx.hidden(slot).keys_in(0, Databases::All(Some(namespace))))
+            .contains(&cx.storage().hidden(slot).keys_in(0, Databases::All(Some(namespace))))
         {
             return IndexState::Absent;
         }

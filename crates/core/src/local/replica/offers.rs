@@ -10,6 +10,7 @@ use crate::{
         key_map::KeyMap,
     },
     bug::Bug,
+    local::replica::proposals::Acceptor,
     records::slot::Slot,
     records::storage::{Mutation, Refusal, SpaceUse, Storage},
     records::version::{Kind, Record, SlotMeta, Token, Write},
@@ -28,7 +29,7 @@ impl Offers {
     /// Whether this server's record and proposals show all that a write of the key must be above.
     #[inline(always)]
     pub(crate) fn may_check(slot: Slot, key: &[u8], cx: &Context<'_>) -> bool {
-        cx.undecided_keys(slot).is_some() && !NotedIntents::may_delay_read(slot, key, cx)
+        Acceptor::undecided_keys(slot, cx).is_some() && !NotedIntents::may_delay_read(slot, key, cx)
     }
 
     /// The time above which a plain write wins over the key's open proposal, which may have been answered already (rule R36).
@@ -107,7 +108,7 @@ impl Offers {
     ) -> Option<Lsn> {
         let usage = SpaceUse::of_write(write.has_value());
         // The write was admitted when it was minted.
-        let has_space = cx.admits_from_peer(usage) || cx.admits_for(usage) == Err(Refusal::Backlog);
+        let has_space = cx.admits_from_peer(usage) || cx.storage().admits_for(usage) == Err(Refusal::Backlog);
         let stored =
             current.filter(|_| cx.holds(slot)).and_then(|it| cx.take(slot, write, it, has_space).ok());
         match stored {

@@ -5,6 +5,7 @@ use crate::{
     Knob,
     bug::Bug,
     knob,
+    local::replica::DecisionWaiters,
     records::slot::Slot,
     records::tree::{self, Item, ReadProof},
     records::version::{Record, RecordHeader},
@@ -34,13 +35,14 @@ impl ReadProof {
             Some(header) => Item::of_header(digest_key, slot, key, &header),
             None => cx.item(slot, key, &Record::decode(bytes::Bytes::copy_from_slice(stored)).ok()?),
         };
-        ReadProof::new(item, tree::key_hash(digest_key, key), &cx.sums(slot)?)
+        ReadProof::new(item, tree::key_hash(digest_key, key), &cx.storage().sums(slot)?)
     }
 
     /// Whether this owner has the coordinator's record at this moment.
     pub(super) fn holds(self, slot: Slot, key: &[u8], cx: &Context<'_>) -> bool {
         let hash = tree::key_hash(&cx.layout.spec().digest_key, key);
-        cx.sums(slot).is_some_and(|sums| self.holds_for(hash, &sums)) || cx.config.bug.is(Bug::SumNotCompared)
+        cx.storage().sums(slot).is_some_and(|sums| self.holds_for(hash, &sums))
+            || cx.config.bug.is(Bug::SumNotCompared)
     }
 
     /// Whether this owner may answer that it has the same record, without a lookup.
@@ -51,7 +53,7 @@ impl ReadProof {
             // Queued steps and parked tasks came first, and may change the record.
             && cx.steps.is_empty()
             && !cx.is_parked(slot, key)
-            && !cx.awaits_decision(slot, key, is_strict)
+            && !DecisionWaiters::must_wait(slot, key, is_strict, cx)
             && !NotedIntents::may_delay_read(slot, key, cx)
             && self.holds(slot, key, cx)
             // The sums include changes that are not durable yet.

@@ -20,8 +20,8 @@ impl Context<'_> {
 
     /// How many records a slot has, deleted ones included.
     pub(crate) fn record_count(&self, slot: Slot) -> u64 {
-        let counted = self.sums(slot).map_or(0, |sums| tree::total(&sums, Hlc::ZERO) as u32);
-        self.live(slot).max(counted.into())
+        let counted = self.store.sums(slot).map_or(0, |sums| tree::total(&sums, Hlc::ZERO) as u32);
+        self.store.live(slot).max(counted.into())
     }
 
     /// The depth that the slot's range sums should have. `None`: it should have none.
@@ -29,7 +29,7 @@ impl Context<'_> {
         let depth = self.range_sums(slot).map(RangeSums::depth);
         let depth_for = |keys| RangeSums::depth_for(keys, self.config.capacity.large_slot_keys);
         depth.clamp(
-            depth_for(self.live(slot)),
+            depth_for(self.store.live(slot)),
             depth_for(self.record_count(slot).saturating_mul(SHRINK_FACTOR)),
         )
     }

@@ -7,6 +7,10 @@ use crate::{
     bug::Bug,
     knob,
     limits::RECORD_BYTES,
+    local::replica::DecisionWaiters,
+    local::replica::Trees,
+    local::replica::proposals::Acceptor,
+    local::replica::quota::Quotas,
     protocol::{outbox::Event, request::Rejected},
     records::storage::{LoadError, Mutation, Probe, Similarity},
     records::version::{Record, SlotMeta},
@@ -117,7 +121,7 @@ impl Context<'_> {
         new.encode(&mut encoded);
         let lsn = match encoded.len() {
             0..=RECORD_BYTES => {
-                let sums = self.tree_changed(slot, key, live, before.item, self.item(slot, key, new));
+                let sums = Trees::changed(slot, key, live, before.item, self.item(slot, key, new), self);
                 // A `SET` seldom resembles the value before it.
                 if encoded.len().min(before.encoded.len()) >= MIN_TARGET_BYTES.get()
                     && new.mark.is_none_or(|(_, dot)| dot.actor.decides())
@@ -135,12 +139,12 @@ impl Context<'_> {
         };
         if let Ok(lsn) = lsn {
             NameIndexes::record_changed(slot, key, || Cow::Borrowed(new), self);
-            self.record_changed(slot, key, new, lsn);
+            Acceptor::record_changed(slot, key, new, lsn, self);
             if !new.versions.is_empty() {
-                self.value_stored(slot, key, &encoded);
+                Quotas::value_stored(slot, key, &encoded, self);
             }
             if let Some(source) = self.replica.intents.record_changed(slot, key, new, self.now.mono_ms) {
-                self.decision_known(&(slot, source));
+                DecisionWaiters::resume(&(slot, source), self);
             }
         }
         // The buffer is reused for the next record. After a delete a large buffer is freed, because it may still contain the deleted value.
@@ -155,7 +159,7 @@ impl Context<'_> {
     pub(crate) fn forget(&mut self, slot: Slot, key: &[u8], current: &Current) {
         let live = -i8::from(!current.record.versions.is_empty());
         let old = self.item(slot, key, &current.record);
-        let sums = self.tree_changed(slot, key, live, old, Item::default());
+        let sums = Trees::changed(slot, key, live, old, Item::default(), self);
         NameIndexes::record_changed(slot, key, Cow::default, self);
         let before = self.slot_meta(slot);
         let mut meta = before;

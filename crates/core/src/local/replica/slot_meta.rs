@@ -97,7 +97,7 @@ impl Context<'_> {
 
     /// Drops a slot for hints that has neither hints nor proposals, so that no read of it meets an older table.
     pub(crate) fn drop_empty_hints(&mut self, slot: Slot) {
-        assert!(slot.keeps_hints() && self.live(slot) == 0, "nothing is lost");
+        assert!(slot.keeps_hints() && self.store.live(slot) == 0, "nothing is lost");
         self.store.apply(slot, &[Mutation::DropSlot]);
     }
 
@@ -132,13 +132,13 @@ impl Context<'_> {
         theirs.watermark > self.stored_meta(slot).fence
             && !slot.keeps_hints()
             && self.holds_with_others(slot)
-            && self.sums(slot).is_none_or(|sums| !sums.is_empty())
+            && self.store.sums(slot).is_none_or(|sums| !sums.is_empty())
     }
 
     /// The root of a slot at the GC watermark here. 0 if its sums are not known or the copy is not complete.
     pub(crate) fn root(&self, slot: Slot) -> u128 {
         // Only buckets depend on the GC watermark, and looking it up costs more than all the rest.
-        match self.leaves_total(slot) {
+        match self.store.leaves_total(slot) {
             // The slot is empty, like most slots of a small cluster.
             Some(0) => 0,
             _ if self.withholds(slot) => 0,
@@ -149,7 +149,7 @@ impl Context<'_> {
 
     /// The root of a slot at the GC watermark here, if its sums are known.
     pub(crate) fn known_root(&self, slot: Slot) -> Option<u128> {
-        Some(tree::total(&self.sums(slot)?, self.slot_meta(slot).watermark))
+        Some(tree::total(&self.store.sums(slot)?, self.slot_meta(slot).watermark))
     }
 
     /// Notes that the list of incomplete slots is exhaustive.

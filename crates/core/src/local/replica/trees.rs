@@ -15,6 +15,7 @@ use crate::{
         RESIZE_RECORDS_PER_MS, SCRUB_AGAIN_MS, SCRUB_BYTES, SCRUB_PAUSE_MS, SCRUB_RECORDS, SCRUB_WAITING,
         TREE_DEPTH_LEAST,
     },
+    local::replica::places,
     protocol::{outbox::Event, task::Step},
     records::storage::{JobId, LoadError, Mutation, Page, PageEnd, PageLimit, Storage},
     records::tree::{self, Deltas, Item, RangeSums, Sum, Sums},
@@ -62,7 +63,7 @@ struct Recount {
 
 /// The recounts of a shard's digest trees.
 #[derive(Debug, Default)]
-pub(super) struct Trees {
+pub(crate) struct Trees {
     urgent: Option<Recount>,
     regular: Option<Recount>,
     due: BTreeSet<Slot>,
@@ -121,10 +122,10 @@ impl Trees {
     }
 }
 
-impl Context<'_> {
+impl Trees {
     /// Gives up the counts of a slot, because its records will be removed.
-    pub(crate) fn drop_count(&mut self, slot: Slot) {
-        let trees = &mut self.replica.trees;
+    pub(crate) fn drop_count(slot: Slot, cx: &mut Context<'_>) {
+        let trees = &mut cx.replica.trees;
         trees.urgent.take_if(|count| count.slot == slot);
         trees.regular.take_if(|count| count.slot == slot);
         trees.due.remove(&slot);
@@ -133,43 +134,50 @@ impl Context<'_> {
     }
 
     /// Records changed since the last call.
-    pub(crate) fn take_changes(&mut self) -> u64 {
-        core::mem::take(&mut self.replica.trees.changes)
+    pub(crate) fn take_changes(cx: &mut Context<'_>) -> u64 {
+        core::mem::take(&mut cx.replica.trees.changes)
     }
 
     /// Returns what the change of a record adds to the sums of its slot. Also applies the change to a running count of the slot.
-    pub(crate) fn tree_changed(&mut self, slot: Slot, key: &[u8], live: i8, old: Item, new: Item) -> Deltas {
-        self.replica.acceptor.invalidate(slot, key);
+    pub(crate) fn changed(
+        slot: Slot,
+        key: &[u8],
+        live: i8,
+        old: Item,
+        new: Item,
+        cx: &mut Context<'_>,
+    ) -> Deltas {
+        cx.replica.acceptor.invalidate(slot, key);
         if key::is_flush_marker(key) {
-            self.replica.flushes.invalidate(slot);
+            cx.replica.flushes.invalidate(slot);
         }
-        let hash = tree::key_hash(&self.layout.spec().digest_key, key);
-        if slot.keeps_hints() || self.config.bug.is(Bug::SumsNotKept) {
+        let hash = tree::key_hash(&cx.layout.spec().digest_key, key);
+        if slot.keeps_hints() || cx.config.bug.is(Bug::SumsNotKept) {
             return Deltas::new();
         }
-        self.replica.trees.changes += 1;
-        if !self.replica.audits.is_idle() {
-            self.replica.audits.record_changed(slot, key, hash, old, new);
+        cx.replica.trees.changes += 1;
+        if !cx.replica.audits.is_idle() {
+            cx.replica.audits.record_changed(slot, key, hash, old, new);
         }
         if let Some(end) = new.ends()
-            && self.config.gc
-            && self.expires_soon(end)
+            && cx.config.gc
+            && cx.expires_soon(end)
         {
-            self.queue_step(Step::Expires(slot, key.into(), end));
+            cx.queue_step(Step::Expires(slot, key.into(), end));
         }
-        let depth = self.store.tree_depth(slot);
+        let depth = cx.store.tree_depth(slot);
         if let Some(depth) = depth
             && live != 0
         {
-            let keys = self.live(slot).saturating_add_signed(i64::from(live));
+            let keys = cx.storage().live(slot).saturating_add_signed(i64::from(live));
             if tree::depth_for(keys, depth) != depth
-                && !self.keeps_few_leaves(slot, self.range_sums(slot).is_some())
-                && self.replica.trees.due.len() < SCRUB_WAITING.get()
+                && !Trees::keeps_few_leaves(slot, cx.range_sums(slot).is_some(), cx)
+                && cx.replica.trees.due.len() < SCRUB_WAITING.get()
             {
-                self.replica.trees.due.insert(slot);
+                cx.replica.trees.due.insert(slot);
             }
         }
-        for open in [&mut self.replica.trees.urgent, &mut self.replica.trees.regular] {
+        for open in [&mut cx.replica.trees.urgent, &mut cx.replica.trees.regular] {
             if let Some(count) = open.as_mut().filter(|count| count.slot == slot) {
                 count.change(key, live, old, new, hash);
             }
@@ -178,256 +186,259 @@ impl Context<'_> {
     }
 
     /// Time passed: begins an urgent count if a slot is due, and continues the regular one. Without anti-entropy only suspects are counted.
-    pub(crate) fn scrub(&mut self) {
-        if self.config.anti_entropy {
-            self.check_large_slots();
+    pub(crate) fn scrub(cx: &mut Context<'_>) {
+        if cx.config.anti_entropy {
+            Trees::check_large_slots(cx);
         }
-        while self.replica.trees.urgent.is_none()
-            && let Some((slot, keys)) = self.replica.trees.presized.pop_first()
+        while cx.replica.trees.urgent.is_none()
+            && let Some((slot, keys)) = cx.replica.trees.presized.pop_first()
         {
-            if self.is_partial(slot) {
-                let ranges = RangeSums::depth_for(keys, self.config.capacity.large_slot_keys);
-                self.replica.trees.regular.take_if(|count| count.slot == slot);
-                self.replica.trees.urgent = Some(self.count_with(slot, tree::depth_for(keys, 0), ranges));
+            if cx.is_partial(slot) {
+                let ranges = RangeSums::depth_for(keys, cx.config.capacity.large_slot_keys);
+                cx.replica.trees.regular.take_if(|count| count.slot == slot);
+                cx.replica.trees.urgent = Some(Trees::count_with(slot, tree::depth_for(keys, 0), ranges, cx));
             }
         }
-        if self.replica.trees.urgent.is_none()
-            && let Some(count) = self.next_urgent_count()
+        if cx.replica.trees.urgent.is_none()
+            && let Some(count) = Trees::next_urgent_count(cx)
         {
-            self.replica.trees.regular.take_if(|regular| regular.slot == count.slot);
-            self.replica.trees.urgent = Some(count);
+            cx.replica.trees.regular.take_if(|regular| regular.slot == count.slot);
+            cx.replica.trees.urgent = Some(count);
         }
         // Records that a filter drops meanwhile would stay in the count.
-        self.replica.trees.urgent.take_if(|count| self.store.is_filtering(count.slot));
-        self.continue_urgent_count();
-        if !self.replica.trees.pace.is_due(self.now.mono_ms) || !self.config.anti_entropy {
+        cx.replica.trees.urgent.take_if(|count| cx.store.is_filtering(count.slot));
+        Trees::continue_urgent_count(cx);
+        if !cx.replica.trees.pace.is_due(cx.now.mono_ms) || !cx.config.anti_entropy {
             return;
         }
-        if self.replica.trees.regular.is_none() {
-            self.replica.trees.regular = self.next_regular_slot().map(|slot| self.begin_count(slot));
+        if cx.replica.trees.regular.is_none() {
+            cx.replica.trees.regular = Trees::next_regular_slot(cx).map(|slot| Trees::begin_count(slot, cx));
         }
-        let trees = &mut self.replica.trees;
+        let trees = &mut cx.replica.trees;
         match &mut trees.regular {
             Some(count) if count.job.is_some() => {}
             Some(count) => {
-                if trees.pace.admits(self.now.mono_ms, self.load.busy, self.store.page_is_costly(count.slot))
-                {
-                    count.ask(self.store);
+                if trees.pace.admits(cx.now.mono_ms, cx.load.busy, cx.store.page_is_costly(count.slot)) {
+                    count.ask(cx.store);
                 }
             }
-            None => trees.pace.skip(self.now.mono_ms),
+            None => trees.pace.skip(cx.now.mono_ms),
         }
     }
 
-    fn continue_urgent_count(&mut self) {
-        let trees = &mut self.replica.trees;
+    fn continue_urgent_count(cx: &mut Context<'_>) {
+        let trees = &mut cx.replica.trees;
         let is_awaited = !trees.suspects.is_empty() || !trees.presized.is_empty();
-        let resize_waits = self.load.serving && self.now.mono_ms < trees.resize_ms && !is_awaited;
+        let resize_waits = cx.load.serving && cx.now.mono_ms < trees.resize_ms && !is_awaited;
         if let Some(count) = trees.urgent.as_mut().filter(|count| count.job.is_none())
             && !(count.is_resize && resize_waits)
         {
-            count.ask(self.store);
+            count.ask(cx.store);
         }
     }
 
     /// Makes the large slots due whose ranges do not fit their size.
-    fn check_large_slots(&mut self) {
-        if self.now.mono_ms < self.replica.trees.large_ms {
+    fn check_large_slots(cx: &mut Context<'_>) {
+        if cx.now.mono_ms < cx.replica.trees.large_ms {
             return;
         }
-        for slot in self.store.large_slots(self.config.capacity.large_slot_keys) {
-            if self.replica.trees.due.len() < SCRUB_WAITING.get() && self.needs_other_ranges(slot) {
-                self.replica.trees.due.insert(slot);
+        for slot in cx.store.large_slots(cx.config.capacity.large_slot_keys) {
+            if cx.replica.trees.due.len() < SCRUB_WAITING.get() && Trees::needs_other_ranges(slot, cx) {
+                cx.replica.trees.due.insert(slot);
             }
         }
-        self.replica.trees.large_ms = self.now.mono_ms + SCRUB_PAUSE_MS;
+        cx.replica.trees.large_ms = cx.now.mono_ms + SCRUB_PAUSE_MS;
     }
 
     /// Whether a count would change the number of the slot's ranges, and can be made.
-    fn needs_other_ranges(&self, slot: Slot) -> bool {
-        self.wanted_range_depth(slot) != self.range_sums(slot).map(RangeSums::depth)
-            && self.replica.trees.unreadable.get(&slot).is_none_or(|until_ms| *until_ms <= self.now.mono_ms)
-            && !self.is_partial(slot)
-            && self.admits_cleanup()
+    fn needs_other_ranges(slot: Slot, cx: &Context<'_>) -> bool {
+        cx.wanted_range_depth(slot) != cx.range_sums(slot).map(RangeSums::depth)
+            && cx.replica.trees.unreadable.get(&slot).is_none_or(|until_ms| *until_ms <= cx.now.mono_ms)
+            && !cx.is_partial(slot)
+            && cx.admits_cleanup()
     }
 
     /// Whether a large slot will soon get its range sums. A comparison without them reads the slot at both owners.
-    pub(crate) fn awaits_ranges(&self, slot: Slot) -> bool {
-        self.config.anti_entropy && self.range_sums(slot).is_none() && self.needs_other_ranges(slot)
+    pub(crate) fn awaits_ranges(slot: Slot, cx: &Context<'_>) -> bool {
+        cx.config.anti_entropy && cx.range_sums(slot).is_none() && Trees::needs_other_ranges(slot, cx)
     }
 
     /// Whether the slot's leaves are too full or too empty. Keys that expire are in no leaf, so no count would deepen their tree.
-    fn needs_other_leaves(&self, slot: Slot) -> bool {
-        !self.keeps_few_leaves(slot, self.range_sums(slot).is_some())
-            && self.sums(slot).is_some_and(|sums| {
+    fn needs_other_leaves(slot: Slot, cx: &Context<'_>) -> bool {
+        !Trees::keeps_few_leaves(slot, cx.range_sums(slot).is_some(), cx)
+            && cx.storage().sums(slot).is_some_and(|sums| {
                 let depth = tree::depth(&sums);
                 tree::depth_for(tree::lasting(&sums), depth) > depth
-                    || tree::depth_for(self.live(slot), depth) < depth
+                    || tree::depth_for(cx.storage().live(slot), depth) < depth
             })
     }
 
     /// Range sums find the differences of a large slot, so further leaves would only cost memory and writes. A namespace keeps them:
     /// it has many writes in flight, and a proof (rule R111) holds only in a leaf without any.
     #[inline(never)]
-    fn keeps_few_leaves(&self, slot: Slot, has_ranges: bool) -> bool {
-        has_ranges && !self.hidden(slot).has_namespace()
+    fn keeps_few_leaves(slot: Slot, has_ranges: bool, cx: &Context<'_>) -> bool {
+        has_ranges && !cx.storage().hidden(slot).has_namespace()
     }
 
     /// A count that has not read anything yet.
-    fn begin_count(&self, slot: Slot) -> Recount {
-        let depth = tree::depth_for(self.live(slot), self.store.tree_depth(slot).unwrap_or(0));
-        self.count_with(slot, depth, self.wanted_range_depth(slot))
+    fn begin_count(slot: Slot, cx: &Context<'_>) -> Recount {
+        let depth = tree::depth_for(cx.storage().live(slot), cx.store.tree_depth(slot).unwrap_or(0));
+        Trees::count_with(slot, depth, cx.wanted_range_depth(slot), cx)
     }
 
-    fn count_with(&self, slot: Slot, depth: u8, range_depth: Option<u8>) -> Recount {
+    fn count_with(slot: Slot, depth: u8, range_depth: Option<u8>, cx: &Context<'_>) -> Recount {
         let (sums, pending) = (Sums::default(), Vec::new());
         Recount {
             slot,
             is_resize: false,
             job: None,
-            depth: if self.keeps_few_leaves(slot, range_depth.is_some()) { TREE_DEPTH_LEAST } else { depth },
+            depth: if Trees::keeps_few_leaves(slot, range_depth.is_some(), cx) {
+                TREE_DEPTH_LEAST
+            } else {
+                depth
+            },
             after: None,
             sums,
-            ranges: range_depth.map(|depth| RangeSums::new(self.layout.spec().digest_key, depth)),
+            ranges: range_depth.map(|depth| RangeSums::new(cx.layout.spec().digest_key, depth)),
             live: 0,
             hidden: HiddenCounts::default(),
             pending,
         }
     }
 
-    fn next_urgent_count(&mut self) -> Option<Recount> {
-        while let Some(slot) = self.replica.trees.suspects.pop_first() {
-            let retry_ms = self.replica.trees.unreadable.get(&slot);
-            if !self.is_partial(slot) && retry_ms.is_none_or(|retry_ms| *retry_ms <= self.now.mono_ms) {
-                return Some(self.begin_count(slot));
+    fn next_urgent_count(cx: &mut Context<'_>) -> Option<Recount> {
+        while let Some(slot) = cx.replica.trees.suspects.pop_first() {
+            let retry_ms = cx.replica.trees.unreadable.get(&slot);
+            if !cx.is_partial(slot) && retry_ms.is_none_or(|retry_ms| *retry_ms <= cx.now.mono_ms) {
+                return Some(Trees::begin_count(slot, cx));
             }
         }
-        if !self.config.anti_entropy {
+        if !cx.config.anti_entropy {
             return None;
         }
-        while let Some(slot) = self.replica.trees.due.pop_first() {
-            if !self.is_partial(slot) && self.needs_other_leaves(slot) || self.needs_other_ranges(slot) {
-                let is_resize = self.store.tree_depth(slot).is_some();
-                return Some(Recount { is_resize, ..self.begin_count(slot) });
+        while let Some(slot) = cx.replica.trees.due.pop_first() {
+            if !cx.is_partial(slot) && Trees::needs_other_leaves(slot, cx)
+                || Trees::needs_other_ranges(slot, cx)
+            {
+                let is_resize = cx.store.tree_depth(slot).is_some();
+                return Some(Recount { is_resize, ..Trees::begin_count(slot, cx) });
             }
         }
-        if self.now.mono_ms < self.replica.trees.next_ms {
+        if cx.now.mono_ms < cx.replica.trees.next_ms {
             return None;
         }
-        let unknown = self.unknown_slot();
+        let unknown = Trees::unknown_slot(cx);
         if unknown.is_none() {
-            self.replica.trees.next_ms = self.now.mono_ms + SCRUB_PAUSE_MS;
+            cx.replica.trees.next_ms = cx.now.mono_ms + SCRUB_PAUSE_MS;
         }
-        unknown.map(|slot| self.begin_count(slot))
+        unknown.map(|slot| Trees::begin_count(slot, cx))
     }
 
-    fn next_regular_slot(&mut self) -> Option<Slot> {
-        let counted = self.replica.trees.urgent.as_ref().map(|count| count.slot);
-        let has_sums = |slot| match self.leaves_total(slot) {
+    fn next_regular_slot(cx: &mut Context<'_>) -> Option<Slot> {
+        let counted = cx.replica.trees.urgent.as_ref().map(|count| count.slot);
+        let has_sums = |slot| match cx.storage().leaves_total(slot) {
             Some(total) => total != 0,
-            None => self.sums(slot).is_some_and(|sums| !sums.is_empty()),
+            None => cx.storage().sums(slot).is_some_and(|sums| !sums.is_empty()),
         };
         let is_due =
-            |(_, slot): &(usize, Slot)| self.scrubs(*slot) && counted != Some(*slot) && has_sums(*slot);
-        let behind = self.summed_slots(self.replica.trees.next);
-        let (place, slot) = behind.chain(self.summed_slots(0)).find(is_due)?;
-        self.replica.trees.next = place + 1;
+            |(_, slot): &(usize, Slot)| Trees::scrubs(*slot, cx) && counted != Some(*slot) && has_sums(*slot);
+        let behind = places::summed_slots(cx.replica.trees.next, cx);
+        let (place, slot) = behind.chain(places::summed_slots(0, cx)).find(is_due)?;
+        cx.replica.trees.next = place + 1;
         Some(slot)
     }
 
     /// Whether this shard may count the slot: the slot is in one of its cells, not known to be incomplete, and not being filtered.
-    fn scrubs(&self, slot: Slot) -> bool {
-        slot.cell() % self.config.shards == self.config.shard
-            && !self.is_partial(slot)
-            && !self.store.is_filtering(slot)
+    fn scrubs(slot: Slot, cx: &Context<'_>) -> bool {
+        slot.cell() % cx.config.shards == cx.config.shard
+            && !cx.is_partial(slot)
+            && !cx.store.is_filtering(slot)
     }
 
     /// The next slot whose sums are not known. Slots that could not be read get at most every second turn, because they
     /// may stay unreadable forever.
-    fn unknown_slot(&mut self) -> Option<Slot> {
-        let retried = core::mem::take(&mut self.replica.trees.retried);
-        let unreadable = &self.replica.trees.unreadable;
-        let is_due = |slot: &Slot| {
-            unreadable.get(slot).is_none_or(|&until_ms| !retried && until_ms <= self.now.mono_ms)
-        };
+    fn unknown_slot(cx: &mut Context<'_>) -> Option<Slot> {
+        let retried = core::mem::take(&mut cx.replica.trees.retried);
+        let unreadable = &cx.replica.trees.unreadable;
+        let is_due =
+            |slot: &Slot| unreadable.get(slot).is_none_or(|&until_ms| !retried && until_ms <= cx.now.mono_ms);
         // Resumes at the last such slot, because after damage there are thousands of them.
-        let from = self.replica.trees.unknown;
-        let before = self.special_slots(0).take_while(|(place, _)| *place < from);
-        let (place, slot) = self
-            .special_slots(from)
-            .chain(before)
-            .find(|(_, slot)| self.store.tree_depth(*slot).is_none() && self.scrubs(*slot) && is_due(slot))?;
-        self.replica.trees.retried = unreadable.contains_key(&slot);
-        self.replica.trees.unknown = place;
+        let from = cx.replica.trees.unknown;
+        let before = places::special_slots(0, cx).take_while(|(place, _)| *place < from);
+        let (place, slot) = places::special_slots(from, cx).chain(before).find(|(_, slot)| {
+            cx.store.tree_depth(*slot).is_none() && Trees::scrubs(*slot, cx) && is_due(slot)
+        })?;
+        cx.replica.trees.retried = unreadable.contains_key(&slot);
+        cx.replica.trees.unknown = place;
         Some(slot)
     }
 
     /// Adds a page to its count. Returns false if the page was read for something else.
-    pub(crate) fn counted_page(&mut self, page: &Page) -> bool {
+    pub(crate) fn counted_page(page: &Page, cx: &mut Context<'_>) -> bool {
         let mine = |count: &mut Recount| count.job == Some(page.job);
-        let regular = self.replica.trees.regular.take_if(mine);
+        let regular = cx.replica.trees.regular.take_if(mine);
         let in_turn = regular.is_some();
-        let Some(mut count) = regular.or_else(|| self.replica.trees.urgent.take_if(mine)) else {
+        let Some(mut count) = regular.or_else(|| cx.replica.trees.urgent.take_if(mine)) else {
             return false;
         };
-        count.take(self, page);
+        count.take(cx, page);
         if count.is_resize {
             let pause_ms = page.records.len() / RESIZE_RECORDS_PER_MS.get();
-            self.replica.trees.resize_ms = self.now.mono_ms + pause_ms as u64;
+            cx.replica.trees.resize_ms = cx.now.mono_ms + pause_ms as u64;
         }
         // Wrong counts may have kept the start from scanning this slot for intents.
-        self.replica.intents.note_page(page, self.now.mono_ms);
+        cx.replica.intents.note_page(page, cx.now.mono_ms);
         match page.result {
-            Ok(PageEnd::More) if in_turn => self.replica.trees.regular = Some(count),
+            Ok(PageEnd::More) if in_turn => cx.replica.trees.regular = Some(count),
             Ok(PageEnd::More | PageEnd::Before(_) | PageEnd::Resume(_)) => {
-                self.replica.trees.urgent = Some(count);
-                self.continue_urgent_count();
+                cx.replica.trees.urgent = Some(count);
+                Trees::continue_urgent_count(cx);
             }
-            Ok(PageEnd::Done) => self.count_done(count),
+            Ok(PageEnd::Done) => Trees::count_done(count, cx),
             Err(LoadError::Damaged | LoadError::Io) => {
-                self.replica.trees.unreadable.insert(count.slot, self.now.mono_ms + SCRUB_AGAIN_MS);
-                self.replica.trees.next_ms = self.now.mono_ms + SCRUB_PAUSE_MS;
+                cx.replica.trees.unreadable.insert(count.slot, cx.now.mono_ms + SCRUB_AGAIN_MS);
+                cx.replica.trees.next_ms = cx.now.mono_ms + SCRUB_PAUSE_MS;
             }
         }
         true
     }
 
-    fn count_done(&mut self, count: Recount) {
-        self.replica.trees.counted += 1;
-        self.replica.trees.suspects.remove(&count.slot);
-        self.replica.trees.unreadable.remove(&count.slot);
+    fn count_done(count: Recount, cx: &mut Context<'_>) {
+        cx.replica.trees.counted += 1;
+        cx.replica.trees.suspects.remove(&count.slot);
+        cx.replica.trees.unreadable.remove(&count.slot);
         let (slot, live) = (count.slot, count.live.max(0) as u64);
-        let known = self.store.sums(slot);
+        let known = cx.store.sums(slot);
         let right = known.as_deref() == Some(count.sums.list())
-            && self.store.live(slot) == live
-            && self.range_sums(slot) == count.ranges.as_ref()
-            && *self.store.hidden(slot) == count.hidden;
-        let is_stale = FlushRemovals::is_running(slot, self);
-        if right && !is_stale || !self.admits_cleanup() {
+            && cx.store.live(slot) == live
+            && cx.range_sums(slot) == count.ranges.as_ref()
+            && *cx.store.hidden(slot) == count.hidden;
+        let is_stale = FlushRemovals::is_running(slot, cx);
+        if right && !is_stale || !cx.admits_cleanup() {
             return;
         }
         let wrong = |sums: &[Sum]| !tree::differing(sums, count.sums.list(), Hlc::ZERO).is_empty();
-        let ranges = self.range_sums(slot).zip(count.ranges.as_ref());
+        let ranges = cx.range_sums(slot).zip(count.ranges.as_ref());
         let is_wrong = known.as_deref().is_some_and(wrong)
             || ranges.is_some_and(|(kept, counted)| kept.sum(1) != counted.sum(1));
         if is_stale {
-            self.replica.removals.counted(slot);
+            cx.replica.removals.counted(slot);
         } else if is_wrong {
-            self.replica.trees.repaired += 1;
-            self.out.events.push(Event::TreeRepaired);
+            cx.replica.trees.repaired += 1;
+            cx.out.events.push(Event::TreeRepaired);
         }
         let tree = Mutation::Tree { live, hidden: &count.hidden, sums: count.sums.list() };
-        match self.range_sums(slot) == count.ranges.as_ref() {
-            true => self.store.apply(slot, &[tree]),
-            false => self.store.apply(slot, &[tree, Mutation::Ranges(count.ranges.as_ref())]),
+        match cx.range_sums(slot) == count.ranges.as_ref() {
+            true => cx.store.apply(slot, &[tree]),
+            false => cx.store.apply(slot, &[tree, Mutation::Ranges(count.ranges.as_ref())]),
         };
     }
 
     /// All hints and stored proposals of a slot were read, and none was added meanwhile. After a gap in the log, the storage's count of
     /// them is only an upper bound.
-    pub(crate) fn correct_hint_count(&mut self, slot: Slot, live: u64) {
-        if self.live(slot.hints()) > live && self.admits_cleanup() {
-            self.store.apply(slot.hints(), &[Mutation::Tree { live, hidden: HiddenCounts::NONE, sums: &[] }]);
+    pub(crate) fn correct_hint_count(slot: Slot, live: u64, cx: &mut Context<'_>) {
+        if cx.storage().live(slot.hints()) > live && cx.admits_cleanup() {
+            cx.store.apply(slot.hints(), &[Mutation::Tree { live, hidden: HiddenCounts::NONE, sums: &[] }]);
         }
     }
 }

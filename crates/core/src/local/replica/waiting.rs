@@ -10,6 +10,7 @@ use crate::{
     bug::Bug,
     limits::{BACKGROUND_LOOKUPS, DEFAULT_TIMEOUT_MS},
     local::config::Durability,
+    local::replica::proposals::Acceptor,
     protocol::message::{BatchAnswer, Body, OpId, ReadVerdict, RepairVerdict, WriteVerdict},
     protocol::task::{BufferTask, HintTask, Step, Task, Waiter},
     records::slot::Slot,
@@ -30,7 +31,7 @@ const COLD_MS: u64 = 1_000;
 
 /// Tasks that wait for the disk.
 #[derive(Debug, Default)]
-pub(super) struct Parked {
+pub(crate) struct Parked {
     pub(super) keys: BTreeMap<(Slot, Bytes), VecDeque<Task>>,
     /// Each disk read with its start, in monotonic milliseconds.
     jobs: BTreeMap<JobId, ((Slot, Bytes), u64)>,
@@ -74,7 +75,7 @@ struct BlockedRead {
 /// Reads that wait for a Paxos decision (rule R36). A client may have its answer once a majority has accepted the proposal,
 /// and the write enters the records a moment later. Until then an acceptor must not answer reads from its record.
 #[derive(Debug, Default)]
-pub(super) struct DecisionWaiters {
+pub(crate) struct DecisionWaiters {
     reads: BTreeMap<(Slot, Bytes), Vec<BlockedRead>>,
     count: usize,
 }
@@ -164,93 +165,6 @@ impl Context<'_> {
         self.look_up_hints(slot, key, HintTask::Buffer(task));
     }
 
-    /// Looks up a record for a task. `None`: the disk must be read. Then the task is taken and waits, unless too many
-    /// tasks wait already. Tasks are large, so they are not moved otherwise.
-    pub(crate) fn find(
-        &mut self,
-        slot: Slot,
-        key: &Bytes,
-        task: &mut Option<Task>,
-    ) -> Option<(LookupResult, Probe)> {
-        let parked = &mut self.replica.parked;
-        // A new layout may have emptied the queue of a key whose record is still being read. New tasks must still wait for that disk read.
-        if !parked.keys.is_empty() && parked.keys.contains_key(&(slot, key.clone())) {
-            let task = task.take_if(|task| parked.admit(task, self.config.capacity.operations));
-            parked.keys.entry((slot, key.clone())).or_default().extend(task);
-            return None;
-        }
-        match self.store.get(slot, key) {
-            Lookup::Hit(found) => Some((Ok(Some(found)), Probe::default())),
-            Lookup::Miss(probe) => Some((Ok(None), probe)),
-            Lookup::Job(job) => {
-                if task.as_ref().is_some_and(|task| parked.admit(task, self.config.capacity.operations)) {
-                    parked.jobs.insert(job, ((slot, key.clone()), self.now.mono_ms));
-                    // Tasks are large, and most keys have only one.
-                    let queue =
-                        parked.keys.entry((slot, key.clone())).or_insert_with(|| VecDeque::with_capacity(1));
-                    queue.extend(task.take());
-                }
-                None
-            }
-        }
-    }
-
-    /// The disk has returned a record. Returns its key and the tasks that waited for it, except those whose answer
-    /// would be too late.
-    pub(crate) fn take_parked(&mut self, job: JobId) -> Option<(Slot, Bytes, VecDeque<Task>)> {
-        let parked = &mut self.replica.parked;
-        let ((slot, key), _) = parked.jobs.remove(&job)?;
-        let mut tasks = parked.keys.remove(&(slot, key.clone()))?;
-        parked.cold_until_ms = self.now.mono_ms + COLD_MS;
-        parked.tasks -= tasks.len();
-        parked.background -= tasks.iter().filter(|task| task.is_background()).count();
-        let all = tasks.len();
-        tasks.retain(|task| !task.is_late(self.now.mono_ms));
-        parked.late += (all - tasks.len()) as u64;
-        Some((slot, key, tasks))
-    }
-
-    /// The record for a task that has waited for the disk. Since the disk read, an earlier task may have written a newer record to the
-    /// memtable, or removed the record.
-    pub(crate) fn refresh(
-        &mut self,
-        slot: Slot,
-        key: &[u8],
-        others_ran: bool,
-        loaded: &LookupResult,
-    ) -> LookupResult {
-        match self.store.get(slot, key) {
-            Lookup::Hit(found) => Ok(Some(found)),
-            Lookup::Miss(_) if others_ran && loaded.is_ok() => Ok(None),
-            Lookup::Miss(_) | Lookup::Job(_) => loaded.clone(),
-        }
-    }
-
-    /// This server's operations that wait for the disk to create a write of a key, in order.
-    pub(crate) fn parked_mints(&self, slot: Slot, key: &Bytes) -> Vec<OpId> {
-        let queue = self.replica.parked.keys.get(&(slot, key.clone()));
-        let mints = queue.into_iter().flatten().filter_map(|task| match task {
-            Task::Mint(op) => Some(*op),
-            _ => None,
-        });
-        mints.collect()
-    }
-
-    /// The layout has changed. Drops the tasks that other servers sent under the old layout, and returns the requests to refuse.
-    pub(crate) fn drop_parked(&mut self) -> Vec<(Slot, MemberNumber, Option<OpId>)> {
-        let parked = &mut self.replica.parked;
-        let mut refused = Vec::new();
-        for (&(slot, _), queue) in &mut parked.keys {
-            refused.extend(queue.iter().filter_map(Task::requester).map(|(from, op)| (slot, from, op)));
-            let dropped = queue.iter().filter(|task| task.requester().is_some());
-            parked.background -= dropped.filter(|task| task.is_background()).count();
-            queue.retain(|task| task.requester().is_none());
-        }
-        parked.tasks -= refused.len();
-        refused.extend(self.drop_awaited());
-        refused
-    }
-
     /// Queues a waiter until answers may rely on `lsn`.
     pub(crate) fn wait(&mut self, lsn: Lsn, waiter: Waiter) {
         self.replica.waiting.queue.push_back((lsn, waiter, self.now.mono_ms));
@@ -295,23 +209,25 @@ impl Context<'_> {
     pub(crate) fn answers_are_durable(&self) -> bool {
         self.config.durability == Durability::Sync
     }
+}
 
+impl DecisionWaiters {
     /// Whether a read must wait, because a write of the key may be decided but missing from this server's record.
     #[inline]
-    pub(crate) fn awaits_decision(&self, slot: Slot, key: &[u8], strict: bool) -> bool {
-        self.may_be_decided(slot, key, strict) && !self.config.bug.is(Bug::DecisionsNotAwaited)
+    pub(crate) fn must_wait(slot: Slot, key: &[u8], strict: bool, cx: &Context<'_>) -> bool {
+        Acceptor::may_be_decided(slot, key, strict, cx) && !cx.config.bug.is(Bug::DecisionsNotAwaited)
     }
 
     /// Parks a read until the decision is known. Returns the task if too many reads wait already.
-    pub(crate) fn await_decision(
-        &mut self,
+    pub(crate) fn push(
         slot: Slot,
         key: &Bytes,
         task: Task,
         strict: bool,
+        cx: &mut Context<'_>,
     ) -> Result<(), Box<Task>> {
-        let awaited = &mut self.replica.awaited;
-        if awaited.count >= self.config.capacity.operations {
+        let awaited = &mut cx.replica.awaited;
+        if awaited.count >= cx.config.capacity.operations {
             return Err(Box::new(task));
         }
         awaited.count += 1;
@@ -320,47 +236,136 @@ impl Context<'_> {
     }
 
     /// The decision has reached the key's record: resumes the reads that waited for it.
-    pub(super) fn decision_known(&mut self, at: &(Slot, Bytes)) {
-        let reads = self.replica.awaited.reads.remove(at).unwrap_or_default();
-        self.replica.awaited.count -= reads.len();
+    pub(super) fn resume(at: &(Slot, Bytes), cx: &mut Context<'_>) {
+        let reads = cx.replica.awaited.reads.remove(at).unwrap_or_default();
+        cx.replica.awaited.count -= reads.len();
         for BlockedRead { task, .. } in reads {
-            self.look_up(at.0, at.1.clone(), task);
+            cx.look_up(at.0, at.1.clone(), task);
         }
     }
 
     /// Time passed: resumes reads that no longer need to wait.
-    pub(crate) fn reads_tick(&mut self) {
-        if self.replica.awaits_log_since_ms().is_some_and(|ms| ms + DEFAULT_TIMEOUT_MS <= self.now.mono_ms)
-            && self.admits_for(SpaceUse::Cleanup) == Err(Refusal::DiskFull)
+    pub(crate) fn tick(cx: &mut Context<'_>) {
+        if cx.replica.awaits_log_since_ms().is_some_and(|ms| ms + DEFAULT_TIMEOUT_MS <= cx.now.mono_ms)
+            && cx.storage().admits_for(SpaceUse::Cleanup) == Err(Refusal::DiskFull)
         {
-            self.replica.waiting.drop_late_reads(self.now.mono_ms);
+            cx.replica.waiting.drop_late_reads(cx.now.mono_ms);
         }
-        if self.replica.awaited.reads.is_empty() {
+        if cx.replica.awaited.reads.is_empty() {
             return;
         }
-        let (all, now_ms) = (core::mem::take(&mut self.replica.awaited), self.now.mono_ms);
+        let (all, now_ms) = (core::mem::take(&mut cx.replica.awaited), cx.now.mono_ms);
         for (at, reads) in all.reads {
             for read in reads.into_iter().filter(|read| !read.task.is_late(now_ms)) {
-                if self.may_be_decided(at.0, &at.1, read.strict) {
-                    self.replica.awaited.count += 1;
-                    self.replica.awaited.reads.entry(at.clone()).or_default().push(read);
+                if Acceptor::may_be_decided(at.0, &at.1, read.strict, cx) {
+                    cx.replica.awaited.count += 1;
+                    cx.replica.awaited.reads.entry(at.clone()).or_default().push(read);
                 } else {
-                    self.look_up(at.0, at.1.clone(), read.task);
+                    cx.look_up(at.0, at.1.clone(), read.task);
                 }
             }
         }
     }
 
     /// The layout has changed: removes the waiting reads that other servers sent under the old layout.
-    fn drop_awaited(&mut self) -> Vec<(Slot, MemberNumber, Option<OpId>)> {
+    fn drop_all(cx: &mut Context<'_>) -> Vec<(Slot, MemberNumber, Option<OpId>)> {
         let mut refused = Vec::new();
-        for (&(slot, _), reads) in &mut self.replica.awaited.reads {
+        for (&(slot, _), reads) in &mut cx.replica.awaited.reads {
             refused.extend(
                 reads.iter().filter_map(|read| read.task.requester()).map(|(from, op)| (slot, from, op)),
             );
             reads.retain(|read| read.task.requester().is_none());
         }
-        self.replica.awaited.count -= refused.len();
+        cx.replica.awaited.count -= refused.len();
+        refused
+    }
+}
+
+impl Parked {
+    /// Looks up a record for a task. `None`: the disk must be read. Then the task is taken and waits, unless too many
+    /// tasks wait already. Tasks are large, so they are not moved otherwise.
+    pub(crate) fn find(
+        slot: Slot,
+        key: &Bytes,
+        task: &mut Option<Task>,
+        cx: &mut Context<'_>,
+    ) -> Option<(LookupResult, Probe)> {
+        let parked = &mut cx.replica.parked;
+        // A new layout may have emptied the queue of a key whose record is still being read. New tasks must still wait for that disk read.
+        if !parked.keys.is_empty() && parked.keys.contains_key(&(slot, key.clone())) {
+            let task = task.take_if(|task| parked.admit(task, cx.config.capacity.operations));
+            parked.keys.entry((slot, key.clone())).or_default().extend(task);
+            return None;
+        }
+        match cx.store.get(slot, key) {
+            Lookup::Hit(found) => Some((Ok(Some(found)), Probe::default())),
+            Lookup::Miss(probe) => Some((Ok(None), probe)),
+            Lookup::Job(job) => {
+                if task.as_ref().is_some_and(|task| parked.admit(task, cx.config.capacity.operations)) {
+                    parked.jobs.insert(job, ((slot, key.clone()), cx.now.mono_ms));
+                    // Tasks are large, and most keys have only one.
+                    let queue =
+                        parked.keys.entry((slot, key.clone())).or_insert_with(|| VecDeque::with_capacity(1));
+                    queue.extend(task.take());
+                }
+                None
+            }
+        }
+    }
+
+    /// The disk has returned a record. Returns its key and the tasks that waited for it, except those whose answer
+    /// would be too late.
+    pub(crate) fn take(job: JobId, cx: &mut Context<'_>) -> Option<(Slot, Bytes, VecDeque<Task>)> {
+        let parked = &mut cx.replica.parked;
+        let ((slot, key), _) = parked.jobs.remove(&job)?;
+        let mut tasks = parked.keys.remove(&(slot, key.clone()))?;
+        parked.cold_until_ms = cx.now.mono_ms + COLD_MS;
+        parked.tasks -= tasks.len();
+        parked.background -= tasks.iter().filter(|task| task.is_background()).count();
+        let all = tasks.len();
+        tasks.retain(|task| !task.is_late(cx.now.mono_ms));
+        parked.late += (all - tasks.len()) as u64;
+        Some((slot, key, tasks))
+    }
+
+    /// The record for a task that has waited for the disk. Since the disk read, an earlier task may have written a newer record to the
+    /// memtable, or removed the record.
+    pub(crate) fn refresh(
+        slot: Slot,
+        key: &[u8],
+        others_ran: bool,
+        loaded: &LookupResult,
+        cx: &mut Context<'_>,
+    ) -> LookupResult {
+        match cx.store.get(slot, key) {
+            Lookup::Hit(found) => Ok(Some(found)),
+            Lookup::Miss(_) if others_ran && loaded.is_ok() => Ok(None),
+            Lookup::Miss(_) | Lookup::Job(_) => loaded.clone(),
+        }
+    }
+
+    /// This server's operations that wait for the disk to create a write of a key, in order.
+    pub(crate) fn mints(slot: Slot, key: &Bytes, cx: &Context<'_>) -> Vec<OpId> {
+        let queue = cx.replica.parked.keys.get(&(slot, key.clone()));
+        let mints = queue.into_iter().flatten().filter_map(|task| match task {
+            Task::Mint(op) => Some(*op),
+            _ => None,
+        });
+        mints.collect()
+    }
+
+    /// The layout has changed. Drops the tasks that other servers sent under the old layout, and returns the requests to refuse.
+    pub(crate) fn drop_all(cx: &mut Context<'_>) -> Vec<(Slot, MemberNumber, Option<OpId>)> {
+        let parked = &mut cx.replica.parked;
+        let mut refused = Vec::new();
+        for (&(slot, _), queue) in &mut parked.keys {
+            refused.extend(queue.iter().filter_map(Task::requester).map(|(from, op)| (slot, from, op)));
+            let dropped = queue.iter().filter(|task| task.requester().is_some());
+            parked.background -= dropped.filter(|task| task.is_background()).count();
+            queue.retain(|task| task.requester().is_none());
+        }
+        parked.tasks -= refused.len();
+        refused.extend(DecisionWaiters::drop_all(cx));
         refused
     }
 }

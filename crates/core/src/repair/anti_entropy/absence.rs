@@ -70,13 +70,13 @@ impl AbsenceDetector {
     pub(super) fn tick(&mut self, cx: &Context<'_>) -> Option<Absence> {
         let (members, now_ms) = (&cx.layout.spec().members, cx.now.mono_ms);
         let live = members.iter().filter(|member| cx.is_live(member.number)).count();
-        if !cx.backlog().is_known() && self.present.is_none() && live >= members.len().min(2) {
+        if !cx.replica.backlog.is_known() && self.present.is_none() && live >= members.len().min(2) {
             self.ended = Some((Absence { since: cx.config.clock_floor, is_restart: true }, now_ms));
             self.present = Some((now_ms, cx.config.clock_floor));
         }
         self.note_tick(cx.acceptor().expects_delays(self.ticked_ms), now_ms);
         if 2 * live > members.len()
-            && cx.admits().is_ok()
+            && cx.storage().admits().is_ok()
             && let Some(time) = self.note_present(cx.clock.read(cx.now), now_ms)
         {
             // A peer counts as live until it has been silent for a while.

@@ -15,6 +15,8 @@ use crate::{
         EXCHANGE_BUSY_PAUSE_MS, EXCHANGE_CHANGES_A_MS, EXCHANGE_GROUP, EXCHANGE_PAUSE_MS, EXCHANGE_QUIET,
         EXCHANGE_TIMEOUT_MS, EXCHANGE_WAIT_MS,
     },
+    local::replica::Trees,
+    local::replica::transfers,
     local::{
         hints::Hints,
         replica::{Context, Replica},
@@ -103,7 +105,7 @@ impl AntiEntropy {
     fn begin_round(&mut self, cx: &Context<'_>) {
         let asked = self.shared.pairs().filter(|&(peer, cell)| !self.shared.get(peer, cell).asked.is_empty());
         let pairs = asked.collect();
-        self.order_round(pairs, |peer| (!cx.is_near(peer), cx.is_straggler(peer)));
+        self.order_round(pairs, |peer| (!cx.is_near(peer), cx.is_unfit(peer)));
     }
 
     /// Lower ranks come first. Within a rank, every cell is compared once before any is compared twice, so that a server that was down
@@ -177,8 +179,8 @@ impl AntiEntropy {
         } else if now_ms >= self.next_ms {
             // While many records are written or hints are delivered, slots differ because writes are under way.
             // Comparing them all would be useless work.
-            let changes = cx.take_changes();
-            if changes > 0 || !cx.backlog().stalled.is_empty() {
+            let changes = Trees::take_changes(cx);
+            if changes > 0 || !cx.replica.backlog.stalled.is_empty() {
                 self.quiet = 0;
             }
             let more_ms = match self.urgent.is_empty() && hints.is_delivering(cx.liveness) {
@@ -262,8 +264,8 @@ impl AntiEntropy {
             Exchange::KeyList { keys, .. } | Exchange::RangeList { keys, .. } => keys.len(),
             _ => 0,
         };
-        cx.transferred(bytes + listed * LISTED_KEY_BYTES);
-        if !cx.may_transfer() {
+        transfers::charge(bytes + listed * LISTED_KEY_BYTES, cx);
+        if !transfers::may_step(cx) {
             // Too many requests are in flight for the size of their replies.
             session.window.narrow();
         }
@@ -301,7 +303,7 @@ impl AntiEntropy {
 
     /// Whether a session fetches the writes of an absence for a slot that has already left the backlog.
     pub(super) fn counts_new_records(&self, id: u64, slot: Slot, cx: &Context<'_>) -> bool {
-        !cx.backlog().has(slot)
+        !cx.replica.backlog.has(slot)
             && self.session.as_ref().is_some_and(|it| it.id == id && it.fetches_absence(slot))
     }
 
@@ -325,7 +327,7 @@ impl AntiEntropy {
     /// Sends the next requests if the budget allows it, and ends a session that has finished.
     fn advance_session(&mut self, cx: &mut Context<'_>) {
         let Some(session) = &mut self.session else { return };
-        let has_room = cx.may_transfer() && cx.admits() != Err(Refusal::Backlog);
+        let has_room = transfers::may_step(cx) && cx.storage().admits() != Err(Refusal::Backlog);
         if !has_room && cx.now.mono_ms < session.progress_ms + EXCHANGE_WAIT_MS {
             return;
         }

@@ -13,6 +13,7 @@ use crate::{
         EXCHANGE_WAIT_MS, ROUND_WATCHED, SCRUB_BYTES, SCRUB_RECORDS,
     },
     local::audit::{HashedItem, Transfer, TransferKind},
+    local::replica::transfers,
     local::replica::{Context, FlushRemovals},
     protocol::message::{Body, Exchange, ListEnd, Stamp, Watermarks},
     protocol::task::{ExchangeTask, Task},
@@ -75,7 +76,7 @@ impl KeyListing {
             Err(_) => return Err(Exchange::Incomplete { session }),
         };
         self.pages += 1;
-        if cx.config.bug.is(Bug::AnsweredFromDisk) && cx.answerable() > cx.durable() {
+        if cx.config.bug.is(Bug::AnsweredFromDisk) && cx.answerable() > cx.storage().durable() {
             return Ok(ListEnd::Complete);
         }
         let mut listed = Vec::new();
@@ -263,13 +264,16 @@ impl Responder {
                 }
                 cx.raise_watermarks(slot, watermarks);
                 let watermarks = cx.watermarks(slot);
-                let sums =
-                    cx.sums(slot).filter(|sums| sums.len() <= EXCHANGE_SUMS.get()).map(Cow::into_owned);
+                let sums = cx
+                    .storage()
+                    .sums(slot)
+                    .filter(|sums| sums.len() <= EXCHANGE_SUMS.get())
+                    .map(Cow::into_owned);
                 self.reply(requester, Exchange::SlotSums { session, watermarks, sums }, cx);
             }
             // The peer would search the slot, only to find what this server has missed.
             Exchange::Keys { above: None, .. } | Exchange::Ranges { .. }
-                if cx.backlog().is_resyncing(slot, cx.now.mono_ms)
+                if cx.replica.backlog.is_resyncing(slot, cx.now.mono_ms)
                     && !self.watched.contains_key(&(from, session)) =>
             {
                 self.reply(requester, Exchange::Incomplete { session }, cx);
@@ -315,7 +319,7 @@ impl Responder {
     pub(super) fn read_newer_pages(&mut self, cx: &mut Context<'_>) {
         while let Some(&(asked_ms, ..)) = self.queued.front()
             && self.newer_pages.len() < EXCHANGE_SERVED.get()
-            && (cx.may_transfer() || cx.now.mono_ms >= asked_ms + EXCHANGE_WAIT_MS)
+            && (transfers::may_step(cx) || cx.now.mono_ms >= asked_ms + EXCHANGE_WAIT_MS)
             && let Some((_, requester, Exchange::Newer { step, watermarks, since, until, after, .. })) =
                 self.queued.pop_front()
         {
@@ -330,7 +334,7 @@ impl Responder {
             let since = since.max(stamp.watermark);
             // Storing a record takes longer than comparing a key.
             let limit =
-                PageLimit { records: EXCHANGE_KEYS.get().div_ceil(4), bytes: cx.transfer_step_bytes() };
+                PageLimit { records: EXCHANGE_KEYS.get().div_ceil(4), bytes: transfers::step_bytes(cx) };
             let job = cx.page_for(PageKind::Newer(since), slot, after, limit);
             self.newer_pages.insert(job, NewerPage { requester, step, stamp, since, until });
         }
@@ -354,10 +358,10 @@ impl Responder {
             return true;
         }
         if let Some(newer) = self.newer_pages.remove(&page.job) {
-            cx.transferred(page.records.iter().map(|(key, record)| key.len() + record.len()).sum());
+            transfers::charge(page.records.iter().map(|(key, record)| key.len() + record.len()).sum(), cx);
             if page.records.last().is_some_and(|(_, record)| Record::time_of(record) <= Some(newer.since)) {
                 // The scan has passed many old records, which it does not return.
-                cx.transferred(EXCHANGE_BYTES.get());
+                transfers::charge(EXCHANGE_BYTES.get(), cx);
             }
             self.reply(newer.requester, newer.answer(page, cx), cx);
             self.read_newer_pages(cx);
@@ -420,7 +424,7 @@ impl Responder {
         }
         let RecordBatch { requester, stamp, records, bytes, .. } =
             self.batches.remove(&number).expect("it was found above");
-        cx.transferred(bytes);
+        transfers::charge(bytes, cx);
         let answer = match cx.withholds(requester.slot) {
             true => Exchange::Incomplete { session: requester.session },
             false => Exchange::Records { session: requester.session, stamp, records },

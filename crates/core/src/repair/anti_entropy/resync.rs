@@ -49,7 +49,7 @@ impl Resync {
             self.absence = None;
         }
         let Some(absence) = self.detector.tick(cx) else {
-            cx.backlog_mut().is_unknown |= self.detector.has_pending();
+            cx.replica.backlog.is_unknown |= self.detector.has_pending();
             return false;
         };
         self.begin(absence);
@@ -70,7 +70,7 @@ impl Resync {
     /// A peer has answered. Only the first round holds back other searches, or two servers that return together would wait for each other.
     pub(super) fn note_answer(&self, cx: &mut Context<'_>) {
         if self.is_first_round {
-            cx.backlog_mut().advances_until_ms = cx.now.mono_ms + EXCHANGE_TIMEOUT_MS;
+            cx.replica.backlog.advances_until_ms = cx.now.mono_ms + EXCHANGE_TIMEOUT_MS;
         }
     }
 
@@ -83,7 +83,7 @@ impl Resync {
     /// Writes to a cell with a later time may be missing. `None` outside a resync.
     pub(super) fn since(&self, cell: u16, cx: &Context<'_>) -> Option<Hlc> {
         let Absence { since, is_restart } = self.absence.filter(|_| self.is_running())?;
-        Some(if is_restart { since.min(cx.recovered_time(Slot::new(cell)?)) } else { since })
+        Some(if is_restart { since.min(cx.storage().recovered_time(Slot::new(cell)?)) } else { since })
     }
 
     /// Fills the backlog before the first round, and ends the resync after the last.
@@ -95,22 +95,22 @@ impl Resync {
                     .pairs()
                     .any(|(peer, cell)| cell == slot.cell() && shared.get(peer, cell).asked.contains(*slot))
             };
-            return cx.backlog_mut().stalled.retain(is_shared);
+            return cx.replica.backlog.stalled.retain(is_shared);
         }
         self.is_first_round = self.least_slots.is_none();
-        cx.backlog_mut().advances_until_ms = 0;
+        cx.replica.backlog.advances_until_ms = 0;
         if self.is_first_round {
             self.compared.clear();
-            cx.backlog_mut().clear();
+            cx.replica.backlog.clear();
             for (peer, cell) in shared.pairs() {
                 for slot in shared.get(peer, cell).asked.slots(cell) {
-                    if !cx.backlog().has(slot) && !cx.is_partial(slot) {
-                        cx.backlog_mut().insert(slot);
+                    if !cx.replica.backlog.has(slot) && !cx.is_partial(slot) {
+                        cx.replica.backlog.insert(slot);
                     }
                 }
             }
         }
-        let slots = cx.backlog().slot_count();
+        let slots = cx.replica.backlog.slot_count();
         if slots == 0 {
             (self.rounds_left, self.absence) = (0, None);
         } else if self.least_slots.is_none_or(|least| slots < least) {
@@ -121,7 +121,7 @@ impl Resync {
             self.rounds_left -= 1;
         }
         if !self.is_running() {
-            cx.backlog_mut().end_resync();
+            cx.replica.backlog.end_resync();
         }
     }
 
@@ -133,14 +133,14 @@ impl Resync {
         findings: &SessionFindings,
         cx: &mut Context<'_>,
     ) {
-        if !self.is_running() && cx.backlog().stalled.is_empty() {
+        if !self.is_running() && cx.replica.backlog.stalled.is_empty() {
             return;
         }
         self.compared.insert((peer, cell));
         for slot in shared.get(peer, cell).asked.slots(cell) {
-            let may_lack = cx.backlog().has(slot) || cx.backlog().stalled.contains(&slot);
+            let may_lack = cx.replica.backlog.has(slot) || cx.replica.backlog.stalled.contains(&slot);
             if may_lack && (self.is_current(slot, findings, cx) || cx.is_partial(slot)) {
-                cx.backlog_mut().remove(slot);
+                cx.replica.backlog.remove(slot);
             }
         }
     }

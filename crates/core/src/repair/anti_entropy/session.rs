@@ -14,6 +14,8 @@ use crate::{
     base::ids::MemberNumber,
     limits::EXCHANGE_KEYS,
     local::replica::Context,
+    local::replica::Trees,
+    local::replica::places,
     protocol::message::{Body, Exchange},
     records::slot::Slot,
     repair::fetch::FetchResult,
@@ -114,7 +116,9 @@ impl Session {
             let own = shared.group_sums(cell, cx);
             differs = core::array::from_fn(|at| theirs.get(at) != Some(&own[at]));
         }
-        for slot in cx.special_slots_of(cell).filter(|&slot| shared.contains(slot) && !cx.has_sums(slot)) {
+        for slot in
+            places::special_slots_of(cell, cx).filter(|&slot| shared.contains(slot) && !cx.has_sums(slot))
+        {
             differs[usize::from(group(slot))] = true;
         }
         self.awaits_groups = false;
@@ -135,7 +139,7 @@ impl Session {
         for (at, slot) in slots.enumerate() {
             if cx.withholds(slot) {
                 findings.note_lacking(self.peer, slot);
-            } else if theirs.get(at) == Some(&cx.root(slot)) && cx.sums(slot).is_some() {
+            } else if theirs.get(at) == Some(&cx.root(slot)) && cx.storage().sums(slot).is_some() {
                 findings.note_equal(self.peer, slot);
             } else {
                 findings.note_lacking(self.peer, slot);
@@ -204,7 +208,7 @@ impl Session {
         let Some(comparison) = self.active.get_mut(&slot) else { return };
         comparison.new_records += 1;
         if comparison.new_records > EXCHANGE_KEYS.get().div_ceil(4) {
-            cx.backlog_mut().insert(slot);
+            cx.replica.backlog.insert(slot);
         }
     }
 
@@ -244,7 +248,7 @@ impl Session {
     }
 
     fn begin_slot(&mut self, slot: Slot, findings: &mut SessionFindings, cx: &mut Context<'_>) {
-        let waits = || cx.awaits_ranges(slot) || cx.is_being_copied(slot) && !cx.owns(slot);
+        let waits = || Trees::awaits_ranges(slot, cx) || cx.is_being_copied(slot) && !cx.owns(slot);
         if cx.withholds(slot) || self.since.is_none() && waits() {
             return;
         }

@@ -5,6 +5,7 @@ use crate::{
     base::ids::{Epoch, MemberNumber},
     limits::{CELLS, EXCHANGE_GROUP, SLOTS},
     local::replica::Context,
+    local::replica::places,
     records::slot::Slot,
 };
 use alloc::{collections::BTreeMap, vec::Vec};
@@ -62,7 +63,7 @@ impl SlotSet {
     pub(super) fn group_sums(&self, cell: u16, cx: &Context<'_>) -> [u128; GROUPS] {
         let mut sums = [0u128; GROUPS];
         // All other slots have root 0.
-        for slot in cx.summed_slots_of(cell).filter(|&slot| self.contains(slot)) {
+        for slot in places::summed_slots_of(cell, cx).filter(|&slot| self.contains(slot)) {
             let sum = &mut sums[usize::from(group(slot))];
             *sum = sum.wrapping_add(cx.root(slot));
         }

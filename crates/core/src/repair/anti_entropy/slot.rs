@@ -69,15 +69,15 @@ impl SlotComparison {
     ) -> Option<Exchange> {
         let &(_, least_sums) = SPANS.get(self.spans)?;
         let is_first = self.spans == 0;
-        let is_large = cx.live(slot) > SCRUB_RECORDS.get() as u64;
+        let is_large = cx.storage().live(slot) > SCRUB_RECORDS.get() as u64;
         let is_cheaper = match is_large {
-            true => is_first && cx.backlog().has(slot) || self.fetch.names.len() >= least_sums,
+            true => is_first && cx.replica.backlog.has(slot) || self.fetch.names.len() >= least_sums,
             false => is_first,
         };
         if !is_cheaper {
             return None;
         }
-        let span = self.next_span(absence, is_large && !cx.backlog().has(slot));
+        let span = self.next_span(absence, is_large && !cx.replica.backlog.has(slot));
         self.is_by_time = true;
         Some(self.fetch.ask_newer(span.start, span.end, cx))
     }
@@ -130,7 +130,8 @@ impl SlotComparison {
         }
         if self.fetch.names.is_empty() {
             SumsVerdict::Equal
-        } else if cx.live(slot) > SCRUB_RECORDS.get() as u64 && self.comparisons < EXCHANGE_COMPARISONS.get()
+        } else if cx.storage().live(slot) > SCRUB_RECORDS.get() as u64
+            && self.comparisons < EXCHANGE_COMPARISONS.get()
         {
             SumsVerdict::CompareAgain
         } else {

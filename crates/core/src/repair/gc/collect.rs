@@ -9,6 +9,7 @@ use super::GarbageCollector;
 use crate::{
     Knob,
     bug::Bug,
+    consensus::duties::is_proposer,
     knob,
     limits::{
         GC_CANDIDATE_BYTES, GC_TICK_KEYS, SCRUB_BYTES, SCRUB_RECORDS, SWEEP_PAGE_RECORDS, SWEEP_PAUSE_MS,
@@ -16,10 +17,11 @@ use crate::{
     },
     local::replica::{Context, Current, FlushRemovals},
     protocol::task::{GcTask, Task},
+    records::key::StoredKey,
+    records::slot::Slot,
     records::storage::{ExpiryCursor, JobId, Page, PageEnd, PageLimit},
     records::tree,
-    records::{key::StoredKey, slot::Slot, version::Record},
-    requests::coordinator::is_proposer,
+    records::version::Record,
     time::hlc::Hlc,
 };
 use alloc::{boxed::Box, collections::BTreeSet};
@@ -85,7 +87,7 @@ impl GarbageCollector {
         if self.sweeps.len() >= limit || self.sweeps.contains_key(&slot) || backs_off {
             return;
         }
-        let Some(sums) = cx.sums(slot) else { return };
+        let Some(sums) = cx.storage().sums(slot) else { return };
         let ends = BTreeSet::from_iter(tree::bucket_ends(&sums).filter(|end| *end <= watermark));
         let due = tree::gone(&sums, watermark);
         let scope = match !ends.is_empty() && cx.record_count(slot) > due * WHOLE_SLOT_RECORDS.get() {
@@ -98,7 +100,7 @@ impl GarbageCollector {
 
     /// Starts the sweep of a [removal](FlushRemovals), in place of any other.
     pub(super) fn sweep_whole(&mut self, slot: Slot, cx: &Context<'_>) {
-        let (scope, due) = (SweepScope::Slot { after: None }, cx.live(slot));
+        let (scope, due) = (SweepScope::Slot { after: None }, cx.storage().live(slot));
         self.sweeps.insert(slot, Sweep { job: None, scope, adds_candidates: false, read: 0, due });
     }
 

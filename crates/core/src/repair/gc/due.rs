@@ -5,6 +5,7 @@ use super::GarbageCollector;
 use crate::{
     bug::Bug,
     limits::{GC_TICK_SLOTS, ROUND_MARGIN_MS, ROUND_SILENCE_MS, ROUNDS},
+    local::replica::places,
     local::{
         hints::Hints,
         replica::{Context, FlushRemovals},
@@ -19,27 +20,27 @@ impl GarbageCollector {
     pub(super) fn scan_slots(&mut self, hints: &mut Hints, cx: &mut Context<'_>) {
         let end = self.scan_from + GC_TICK_SLOTS;
         // Most slots have no deleted or expiring records, and are skipped.
-        let special = cx.special_slots(self.scan_from);
+        let special = places::special_slots(self.scan_from, cx);
         let slots: Vec<Slot> = special.take_while(|(place, _)| *place < end).map(|(_, slot)| slot).collect();
         slots.into_iter().for_each(|slot| self.check_slot(slot, hints, cx));
         self.scan_from = end;
-        if end >= cx.places() {
+        if end >= places::count(cx) {
             self.scan_from = 0;
             self.sweep_backoffs.retain(|_, until_ms| cx.now.mono_ms < *until_ms);
-            self.blockers.retain(|slot, _| cx.leaves_total(*slot).is_none());
+            self.blockers.retain(|slot, _| cx.storage().leaves_total(*slot).is_none());
             self.backlog.end_pass(&mut self.counters);
         }
     }
 
     fn check_slot(&mut self, slot: Slot, hints: &mut Hints, cx: &mut Context<'_>) {
-        if cx.leaves_total(slot).is_some() || FlushRemovals::is_running(slot, cx) {
+        if cx.storage().leaves_total(slot).is_some() || FlushRemovals::is_running(slot, cx) {
             return;
         }
         // The wall clock, not the hybrid clock: the hybrid clock stays ahead when all wall clocks are set back, so live
         // records would be collected.
         let now = Hlc::from_wall_ms(cx.now.wall_ms);
         let summarise = |sums: &[tree::Sum]| Some((tree::bucket_ends(sums).min()?, tree::gone(sums, now)));
-        let Some((first_end, uncollected)) = cx.sums(slot).and_then(|sums| summarise(&sums)) else {
+        let Some((first_end, uncollected)) = cx.storage().sums(slot).and_then(|sums| summarise(&sums)) else {
             self.blockers.remove(&slot);
             return;
         };
@@ -58,8 +59,10 @@ impl GarbageCollector {
         if first_end <= watermark {
             self.collect_slot(slot, watermark, cx);
         }
-        let next_end =
-            cx.sums(slot).and_then(|sums| tree::bucket_ends(&sums).filter(|end| *end > watermark).min());
+        let next_end = cx
+            .storage()
+            .sums(slot)
+            .and_then(|sums| tree::bucket_ends(&sums).filter(|end| *end > watermark).min());
         let Some(target) = next_end.filter(|end| *end <= horizon) else {
             self.blockers.remove(&slot);
             return;
@@ -82,8 +85,8 @@ impl GarbageCollector {
         let backs_off = self.backoffs.get(&slot).is_some_and(|until_ms| cx.now.mono_ms < *until_ms);
         let is_in_round = self.has_round(slot) || self.participations.contains_key(&slot);
         let is_ready = !cx.incarnations.is_changing() && cx.clocks.may_collect() && cx.config.confirmed;
-        let awaits_copy = cx.is_being_copied(slot) && cx.admits() != Err(Refusal::DiskFull);
-        let waits = awaits_copy || cx.backlog().is_resyncing(slot, cx.now.mono_ms);
+        let awaits_copy = cx.is_being_copied(slot) && cx.storage().admits() != Err(Refusal::DiskFull);
+        let waits = awaits_copy || cx.replica.backlog.is_resyncing(slot, cx.now.mono_ms);
         is_ready && !waits && !backs_off && !is_in_round && self.rounds.len() < max_rounds
     }
 }

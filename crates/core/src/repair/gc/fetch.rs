@@ -7,6 +7,7 @@ use crate::{
     base::ids::MemberNumber,
     limits::{EXCHANGE_SUMS, EXCHANGE_WAIT_MS, ROUND_FETCH_MS, ROUND_FETCHES},
     local::audit::FetchReceipt,
+    local::replica::transfers,
     local::replica::{Context, Current, report_receipt},
     protocol::message::{Body, Exchange},
     protocol::task::{FetchOutcome, FetchTask, GcTask, Step},
@@ -200,7 +201,7 @@ impl GarbageCollector {
         }
         *progress_ms = cx.now.mono_ms;
         self.counters.fetched_bytes += answer.bytes() as u64;
-        cx.transferred(answer.bytes());
+        transfers::charge(answer.bytes(), cx);
         if !is_needed {
             return self.end_fetch(session, FetchOutcome::Failed, cx);
         }
@@ -211,7 +212,8 @@ impl GarbageCollector {
             Exchange::SlotSums { watermarks, sums, .. } => {
                 *has_sums = true;
                 let names = fetch.differing(watermarks, sums.as_deref(), cx);
-                if let (Some(own), Some(theirs), Some(names)) = (cx.sums(spec.slot), &sums, &names) {
+                if let (Some(own), Some(theirs), Some(names)) = (cx.storage().sums(spec.slot), &sums, &names)
+                {
                     receipt.note_sums([&own, theirs], cx.watermarks(spec.slot).watermark, names);
                 }
                 if names.as_ref().is_some_and(Vec::is_empty) {
@@ -287,7 +289,7 @@ impl GarbageCollector {
             return self.end_fetch(session, FetchOutcome::Failed, cx);
         }
         let may_wait = spec.purpose.is_paced() && cx.now.mono_ms < *progress_ms + EXCHANGE_WAIT_MS;
-        if !fetch.is_idle() || may_wait && !cx.may_transfer() {
+        if !fetch.is_idle() || may_wait && !transfers::may_step(cx) {
             return;
         }
         *progress_ms = cx.now.mono_ms;

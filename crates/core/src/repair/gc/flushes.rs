@@ -2,11 +2,11 @@
 
 use super::GarbageCollector;
 use crate::{
+    consensus::duties::is_proposer,
     limits::ROUND_MARGIN_MS,
     local::hints::Hints,
     local::replica::{Context, FlushMarkers, FlushRemovals, KnownFlushes},
     records::slot::Slot,
-    requests::coordinator::is_proposer,
 };
 use alloc::vec::Vec;
 

@@ -12,6 +12,7 @@ use crate::{
     base::ids::MemberNumber,
     bug::Bug,
     limits::{ROUND_PARTICIPATIONS, ROUND_RENEW_MS, ROUND_TIMEOUT_MS},
+    local::replica::proposals::Acceptor,
     local::replica::{Context, FlushRemovals},
     protocol::message::{RoundStep, Watermarks},
     protocol::task::{FetchOutcome, Waiter},
@@ -124,10 +125,10 @@ impl GarbageCollector {
         let is_listed = cx.incarnations.accept(coordinator, coordinator_incarnation)
             && self.can_take_part(slot, own_incarnation, cx);
         // An undecided proposal may still become a write below the round's fence.
-        let has_older_proposal = cx.oldest_proposal(slot).is_some_and(|time| time <= upto);
+        let has_older_proposal = Acceptor::oldest_proposal(slot, cx).is_some_and(|time| time <= upto);
         let is_fence_safe = !is_ahead && !cx.clocks.leapt && !has_older_proposal;
         // The round would fetch what the resync brings, at a far higher cost.
-        let is_behind = cx.backlog().is_resyncing(slot, cx.now.mono_ms);
+        let is_behind = cx.replica.backlog.is_resyncing(slot, cx.now.mono_ms);
         if !is_listed || !is_fence_safe || is_full || is_behind || self.has_round(slot) {
             return self.refuse_round(coordinator, slot, round, cx);
         }
@@ -205,7 +206,7 @@ impl GarbageCollector {
         }
         // This log position covers the fetched records, all older records, and the write fence.
         let lsn = cx.mark_slot(slot, &cx.slot_meta(slot), false);
-        if lsn <= cx.durable() || cx.config.bug.is(Bug::ConfirmBeforeSync) {
+        if lsn <= cx.storage().durable() || cx.config.bug.is(Bug::ConfirmBeforeSync) {
             return self.confirm(slot, coordinator, round, cx);
         }
         cx.wait_for_sync(lsn, Waiter::Confirm(slot, coordinator, round));

@@ -13,6 +13,7 @@ use crate::{
     base::ids::{Epoch, Lsn, MemberNumber},
     bug::Bug,
     limits::{ROUND_BACKOFF_MS, ROUND_MARGIN_MS, ROUND_RENEW_MS, ROUND_TIMEOUT_MS, ROUND_TURN_MS},
+    local::replica::proposals::Acceptor,
     local::{hints::Hints, replica::Context},
     protocol::message::{RoundStep, Watermarks},
     protocol::task::{FetchOutcome, Members},
@@ -295,7 +296,7 @@ impl GarbageCollector {
         match state.phase {
             RoundPhase::Asking => self.begin_pull(slot, cx),
             RoundPhase::Pulling => self.begin_push(slot, cx),
-            RoundPhase::Pushing if state.lsn <= cx.durable() => self.round_done(slot, cx),
+            RoundPhase::Pushing if state.lsn <= cx.storage().durable() => self.round_done(slot, cx),
             RoundPhase::Pushing => {}
         }
     }
@@ -313,7 +314,7 @@ impl GarbageCollector {
         state.enter(RoundPhase::Pulling, cx.config.me);
         let (round, incarnations, awaited) = (state.id, state.incarnations.clone(), state.awaited.clone());
         let all_take_part = cx.layout_record.holders(slot).len() == incarnations.len();
-        let has_older_proposal = cx.oldest_proposal(slot).is_some_and(|time| time <= upto);
+        let has_older_proposal = Acceptor::oldest_proposal(slot, cx).is_some_and(|time| time <= upto);
         if has_older_proposal || !all_take_part || !cx.admits_cleanup() || !cx.is_complete(slot) {
             return self.void_round(slot, cx);
         }

@@ -178,7 +178,8 @@ impl Rebuilds {
         }
         let before = cx.before(slot, &write.key, &current);
         current.record.join_write(write);
-        let is_stored = cx.admits().is_ok() && cx.keep(slot, &write.key, &before, &current.record).is_ok();
+        let is_stored =
+            cx.storage().admits().is_ok() && cx.keep(slot, &write.key, &before, &current.record).is_ok();
         let outcome = if is_stored { ItemOutcome::Done } else { ItemOutcome::Failed };
         self.join_ended(slot, attempt, outcome, cx);
     }

@@ -3,6 +3,8 @@
 
 use super::{phase::Phase, scan::WriteScan, work::Rebuilds};
 use crate::{
+    local::replica::Trees,
+    local::replica::places,
     local::replica::{Context, bulk},
     membership::layout_log::LayoutRecord,
     protocol::outbox::Forgets,
@@ -73,7 +75,7 @@ impl Rebuilds {
             Some(Phase::Fetching(_) | Phase::Joining(_)) => Phase::Dropping { has_watermarks: false },
         };
         self.counts.slots_damaged += 1;
-        cx.drop_count(slot);
+        Trees::drop_count(slot, cx);
         self.begin(slot, phase, cx);
         // The damage is recorded on disk immediately, because the slot may wait long for its turn.
         if matches!(self.phase(slot), Some(Phase::Marking)) {
@@ -90,7 +92,7 @@ impl Rebuilds {
         self.has_loaded_states = true;
         cx.mark_partials_known();
         let mut damaged = false;
-        for slot in cx.kept_slots(false) {
+        for slot in places::kept_slots(false, cx) {
             if !cx.holds(slot) {
                 self.schedule_drop(slot, cx);
                 continue;

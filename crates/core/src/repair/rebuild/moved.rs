@@ -13,6 +13,7 @@ use crate::{
     bug::Bug,
     limits::LOST_SLOTS_A_TICK,
     local::replica::Context,
+    local::replica::Trees,
     membership::layout_log::{LayoutRecord, Stage},
     protocol::outbox::Forgets,
     records::{slot::Slot, version::SlotState},
@@ -66,7 +67,7 @@ impl Rebuilds {
         let mut meta = cx.stored_meta(slot);
         meta.state = SlotState::Rebuilding { has_watermarks: false };
         self.states_lsn = cx.mark_slot(slot, &meta, false);
-        cx.drop_count(slot);
+        Trees::drop_count(slot, cx);
         self.begin(slot, Phase::Dropping { has_watermarks: false }, cx);
     }
 
@@ -78,7 +79,8 @@ impl Rebuilds {
         if cx.config.bug.is(Bug::GainedSlotKeepsData) {
             return;
         }
-        let due = self.to_drop.iter().copied().filter(|slot| !slot.keeps_hints() || cx.live(*slot) == 0);
+        let due =
+            self.to_drop.iter().copied().filter(|slot| !slot.keeps_hints() || cx.storage().live(*slot) == 0);
         for slot in due.take(LOST_SLOTS_A_TICK.get()).collect::<Vec<_>>() {
             self.to_drop.remove(&slot);
             if slot.keeps_hints() {
@@ -87,7 +89,7 @@ impl Rebuilds {
             }
             let mut meta = cx.stored_meta(slot);
             meta.state = SlotState::Complete;
-            cx.drop_count(slot);
+            Trees::drop_count(slot, cx);
             cx.mark_slot(slot, &meta, true);
         }
     }
@@ -113,7 +115,7 @@ impl Rebuilds {
     /// Whether all slots that this server gains are copied, and the copies are on disk.
     pub(crate) fn has_copied(&self, cx: &Context<'_>) -> bool {
         self.has_loaded_states
-            && self.states_lsn <= cx.durable()
+            && self.states_lsn <= cx.storage().durable()
             && !self.slots.keys().any(|slot| cx.gains(*slot))
     }
 }

@@ -29,7 +29,7 @@ impl Presizing {
     pub(super) fn advance(&mut self, slot: Slot, cx: &mut Context<'_>) {
         *self = match *self {
             // Storage keeps no ranges for a slot that has never had a sum.
-            Presizing::Announced(keys) if cx.live(slot) > 0 => {
+            Presizing::Announced(keys) if cx.storage().live(slot) > 0 => {
                 bulk::presize(slot, keys, cx);
                 Presizing::Requested
             }

@@ -15,6 +15,7 @@ use crate::{
     base::ids::MemberNumber,
     bug::Bug,
     knob,
+    local::replica::Trees,
     local::replica::{Context, Current, bulk},
     protocol::message::{Exchange, ListEnd, Stamp, StampedRecord},
     protocol::task::{BufferTask, RebuildTask, Task},
@@ -200,7 +201,7 @@ impl Rebuilds {
     /// Whether records with this stamp may be joined now. If so, the local watermarks are raised to the stamp first.
     fn accept_stamp(&mut self, slot: Slot, from: MemberNumber, stamp: Stamp, cx: &mut Context<'_>) -> bool {
         let is_current = stamp.sender == from && cx.incarnations.accept(stamp.sender, stamp.incarnation);
-        if !is_current || stamp.epoch != cx.layout.epoch() || cx.admits().is_err() {
+        if !is_current || stamp.epoch != cx.layout.epoch() || cx.storage().admits().is_err() {
             return false;
         }
         let mut meta = cx.stored_meta(slot);
@@ -237,7 +238,7 @@ impl Rebuilds {
         }
         meta.state = SlotState::Rebuilding { has_watermarks };
         self.counts.discarded += 1;
-        cx.drop_count(slot);
+        Trees::drop_count(slot, cx);
         cx.mark_slot(slot, &meta, true);
         self.begin_fetching(slot, has_watermarks, cx);
     }

@@ -51,7 +51,7 @@ impl WriteScan {
         pending: &mut PendingRequests,
         cx: &mut Context<'_>,
     ) -> Result<(), WaitFor> {
-        self.has_read_all |= cx.live(slot.hints()) == 0;
+        self.has_read_all |= cx.storage().live(slot.hints()) == 0;
         self.advance(slot.hints(), pending, cx)
     }
 

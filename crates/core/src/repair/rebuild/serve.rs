@@ -14,6 +14,7 @@ use crate::{
     bug::Bug,
     limits::{EXCHANGE_BYTES, REBUILD_FEW_RECORDS, REBUILD_RECORDS, REBUILD_SERVED},
     local::audit::{HashedItem, Transfer, TransferKind},
+    local::replica::transfers,
     local::replica::{Context, bulk},
     protocol::message::{Body, Exchange, ListEnd, Stamp, Watermarks},
     records::storage::{JobId, LoadError, Page, PageEnd, PageLimit},
@@ -181,7 +182,7 @@ impl PageServer {
             && page.result == Ok(PageEnd::More)
         {
             // The scan may have passed many older records.
-            cx.transferred(cx.transfer_step_bytes());
+            transfers::charge(transfers::step_bytes(cx), cx);
         }
         let me = cx.config.me;
         let buffered = |end| Exchange::Buffered { session, writes: buffered_writes(page, me), end };
@@ -226,7 +227,7 @@ impl PageServer {
             self.ahead.begin(transfer(slot, to, FetchScope::All), bytes, last, page_limit(slot, to, cx), cx);
         }
         // The requester has lost its votes. So it must not become the only owner with the writes of a batch (rule R36).
-        cx.answer(to, slot, cx.acceptor().entered_lsn(), Body::Exchange(answer));
+        cx.answer(to, slot, cx.acceptor().entered_lsn, Body::Exchange(answer));
         true
     }
 }
@@ -243,7 +244,7 @@ fn transfer(slot: Slot, peer: MemberNumber, scope: FetchScope) -> Transfer {
 
 /// Tells the size of a large slot before each page.
 fn announce_size(to: MemberNumber, slot: Slot, session: u64, cx: &mut Context<'_>) {
-    let keys = cx.live(slot);
+    let keys = cx.storage().live(slot);
     if keys > cx.config.capacity.large_slot_keys {
         cx.send(to, Some(slot), 0, Body::Exchange(Exchange::SlotSize { session, keys }));
     }
@@ -257,13 +258,13 @@ fn send_root(to: MemberNumber, slot: Slot, session: u64, cx: &mut Context<'_>) {
     };
     let (stamp, records, end) = (cx.stamp(slot), Vec::new(), ListEnd::Complete);
     let answer = Exchange::Supplemented { session, stamp, records, end, omitted };
-    cx.answer(to, slot, cx.acceptor().entered_lsn(), Body::Exchange(answer));
+    cx.answer(to, slot, cx.acceptor().entered_lsn, Body::Exchange(answer));
 }
 
 fn page_limit(slot: Slot, to: MemberNumber, cx: &Context<'_>) -> PageLimit {
     let may_be_long = cx.is_complete(slot);
     let records = REBUILD_RECORDS.get().min(if may_be_long { usize::MAX } else { REBUILD_FEW_RECORDS });
     // A slot gets one page in a round trip.
-    let bytes = if cx.is_near(to) { cx.transfer_step_bytes() } else { EXCHANGE_BYTES.get() };
+    let bytes = if cx.is_near(to) { transfers::step_bytes(cx) } else { EXCHANGE_BYTES.get() };
     PageLimit { records, bytes }
 }

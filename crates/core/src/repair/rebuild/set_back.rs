@@ -12,6 +12,7 @@
 use super::{phase::Phase, scan::WriteScan, work::Rebuilds};
 use crate::{
     local::replica::Context,
+    local::replica::Trees,
     protocol::{message::Watermarks, outbox::Forgets, task::BufferTask},
     records::version::{Record, SlotState, Write},
     records::{slot::Slot, storage::Page},
@@ -28,7 +29,7 @@ impl Rebuilds {
 
     /// Marks the slots that were found to be set back, and starts to move their later writes to the buffer.
     pub(super) fn handle_set_back(&mut self, cx: &mut Context<'_>) {
-        if self.set_back.is_empty() || cx.admits().is_err() {
+        if self.set_back.is_empty() || cx.storage().admits().is_err() {
             return;
         }
         if !self.was_set_back {
@@ -44,7 +45,7 @@ impl Rebuilds {
             meta.state = SlotState::SetBack;
             meta.fence = meta.fence.max(theirs.fence).max(theirs.watermark);
             meta.watermark = meta.watermark.max(theirs.watermark);
-            cx.drop_count(slot);
+            Trees::drop_count(slot, cx);
             cx.mark_slot(slot, &meta, false);
             self.counts.slots_set_back += 1;
             self.begin(slot, Phase::Buffering(WriteScan::default()), cx);

@@ -244,7 +244,7 @@ fn by_preference(slot: Slot, owners: &[MemberNumber], cx: &Context<'_>) -> Vec<M
         let rank = holders.filter(|it| **it < cx.config.me && !cx.layout.owners(slot).contains(it)).count();
         let first = (usize::from(slot.number() / CELLS) + rank) % live.len();
         live.rotate_left(first);
-        live.small_sort_by_key(|&owner| (!cx.is_near(owner), cx.is_straggler(owner)));
+        live.small_sort_by_key(|&owner| (!cx.is_near(owner), cx.is_unfit(owner)));
     }
     live
 }

@@ -5,6 +5,7 @@ use crate::{
     base::rate_limit::RateLimit,
     limits::{REBUILD_PAGE_BYTES, REBUILD_PENDING_BYTES},
     local::replica::Context,
+    local::replica::transfers,
     membership::layout_log::Stage,
     records::slot::Slot,
 };
@@ -17,18 +18,18 @@ pub(super) struct PageCosts {
 
 impl PageCosts {
     fn expected_bytes(&self, pages: usize, cx: &Context<'_>) -> usize {
-        pages * if self.average_bytes == 0 { cx.transfer_step_bytes() / 4 } else { self.average_bytes }
+        pages * if self.average_bytes == 0 { transfers::step_bytes(cx) / 4 } else { self.average_bytes }
     }
 
     /// Whether a source may read another page beside the pending ones.
     pub(super) fn allows(&self, pending_pages: usize, cx: &Context<'_>) -> bool {
         let bytes = self.expected_bytes(pending_pages, cx);
-        bytes < most_pending_bytes(cx) && cx.may_transfer_beside(bytes)
+        bytes < most_pending_bytes(cx) && transfers::may_step_beside(bytes, cx)
     }
 
     pub(super) fn spend(&mut self, bytes: usize, cx: &mut Context<'_>) {
         let bytes = bytes + REBUILD_PAGE_BYTES;
-        cx.transferred(bytes);
+        transfers::charge(bytes, cx);
         self.average_bytes = (3 * self.average_bytes + bytes) / 4;
     }
 }
@@ -44,14 +45,15 @@ pub(super) struct FetchBudget {
 impl FetchBudget {
     pub(super) fn allows(&self, pending: &PendingRequests, cx: &Context<'_>) -> bool {
         // Requests in flight may exceed the budget, or a long round trip would limit the rate.
-        cx.may_transfer() && self.pages.expected_bytes(pending.fetches.len(), cx) < most_pending_bytes(cx)
+        transfers::may_step(cx)
+            && self.pages.expected_bytes(pending.fetches.len(), cx) < most_pending_bytes(cx)
     }
 }
 
 /// Pages that arrive together are handled together, while requests wait. But a link between data centres needs many in flight.
 fn most_pending_bytes(cx: &Context<'_>) -> usize {
     let most = REBUILD_PENDING_BYTES.get() / if cx.load.serving && cx.layout.has_one_dc() { 4 } else { 1 };
-    most.min(cx.transfer_window_bytes())
+    most.min(transfers::window_bytes(cx))
 }
 
 /// Whether a layout change is copying the slot to this server.

@@ -11,6 +11,7 @@ use crate::{
     bug::Bug,
     limits::{EARLY_OWNERS, SETTLE_AWAITED_MS},
     local::replica::Context,
+    local::replica::proposals::Acceptor,
     records::slot::Slot,
 };
 use alloc::collections::BTreeMap;
@@ -57,7 +58,7 @@ impl BlockedOwners {
         asked_ms: u64,
         cx: &Context<'_>,
     ) -> Verdict {
-        if cx.undecided_keys(slot).is_none() {
+        if Acceptor::undecided_keys(slot, cx).is_none() {
             return Verdict::Busy;
         }
         let owners = cx.layout.owner_set(slot);

@@ -18,6 +18,7 @@ use crate::{
     base::small_map::SmallMap,
     bug::Bug,
     limits::{REBUILD_REST_MS, REBUILD_TIMEOUT_MS, REBUILD_WINDOW, REBUILD_WINDOW_BUSY},
+    local::replica::Trees,
     local::replica::{Context, bulk},
     protocol::message::Watermarks,
     records::{slot::Slot, version::SlotState},
@@ -108,7 +109,7 @@ impl Rebuilds {
 
     /// Schedules the removal of a slot that this server no longer holds, unless nothing of the slot is stored.
     pub(super) fn schedule_drop(&mut self, slot: Slot, cx: &Context<'_>) {
-        let is_empty = cx.sums(slot).is_some_and(|sums| sums.is_empty());
+        let is_empty = cx.storage().sums(slot).is_some_and(|sums| sums.is_empty());
         if !is_empty || cx.stored_meta(slot).state != SlotState::Complete {
             self.to_drop.insert(slot);
         }
@@ -344,7 +345,7 @@ fn drop_old_copy(slot: Slot, has_watermarks: bool, cx: &mut Context<'_>) -> Resu
     }
     let mut meta = cx.stored_meta(slot);
     meta.state = SlotState::Rebuilding { has_watermarks };
-    cx.drop_count(slot);
+    Trees::drop_count(slot, cx);
     let keeps_data = cx.config.bug.is(Bug::GainedSlotKeepsData) && cx.gains(slot);
     let lsn = cx.mark_slot(slot, &meta, !keeps_data);
     Ok(if keeps_data { Lsn(0) } else { lsn })

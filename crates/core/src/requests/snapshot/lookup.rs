@@ -8,7 +8,7 @@ use crate::{
     changes::pages::generation_of,
     knob,
     limits::SNAPSHOT_PAGE_BYTES,
-    local::replica::batch::Unsettled,
+    local::replica::proposals::held::Unsettled,
     protocol::message::Batch,
     records::key::{self, Database, Namespace, POLICY, RenameKey, StoredKey},
     records::slot::Slot,

@@ -205,7 +205,7 @@ impl SnapshotRound {
     }
 
     fn sources(&self, cx: &Context<'_>) -> SnapshotSources {
-        let is_slow = |member: MemberNumber| cx.is_slow(member) || cx.is_straggler(member);
+        let is_slow = |member: MemberNumber| cx.is_late(member) || cx.is_unfit(member);
         let of_slot = |(at, slot): (usize, Slot)| {
             let counts = |owner: &MemberNumber| {
                 self.epoch == cx.layout.epoch()

@@ -136,52 +136,58 @@ impl Context<'_> {
     pub(crate) fn quotas(&self) -> &Quotas {
         &self.replica.quotas
     }
+}
 
+impl Quotas {
     /// Time passed: frees old lists of keys to evict, and tells the other owners which keys were used.
-    pub(crate) fn eviction_tick(&mut self) {
-        self.replica.quotas.victims.retain(|_, it| it.tick(self.now));
-        self.replica.quotas.polls.retain(|_, it| !it.is_over(self.now.mono_ms));
-        uses::tick(self);
+    pub(crate) fn tick(cx: &mut Context<'_>) {
+        cx.replica.quotas.victims.retain(|_, it| it.tick(cx.now));
+        cx.replica.quotas.polls.retain(|_, it| !it.is_over(cx.now.mono_ms));
+        uses::tick(cx);
     }
 
     /// A record with a value was stored. [`Quotas::resized`] sees the deletes.
     #[inline(always)]
-    pub(super) fn value_stored(&mut self, slot: Slot, key: &[u8], record: &[u8]) {
-        if !self.replica.quotas.victims.is_empty() {
-            self.rank_again(slot, key, record);
+    pub(super) fn value_stored(slot: Slot, key: &[u8], record: &[u8], cx: &mut Context<'_>) {
+        if !cx.replica.quotas.victims.is_empty() {
+            Quotas::rank_again(slot, key, record, cx);
         }
     }
 
     #[inline(never)]
-    fn rank_again(&mut self, slot: Slot, key: &[u8], record: &[u8]) {
-        let Some(victims) = self.replica.quotas.victims.get(&slot) else { return };
-        let quota = &self.replica.quotas.limits[&slot];
+    fn rank_again(slot: Slot, key: &[u8], record: &[u8], cx: &mut Context<'_>) {
+        let Some(victims) = cx.replica.quotas.victims.get(&slot) else { return };
+        let quota = &cx.replica.quotas.limits[&slot];
         if key::namespace_of(key) == Some(quota.namespace) {
-            let (present, eviction) = (victims.rank(key, record, quota, self), quota.eviction);
-            let victims = self.replica.quotas.victims.entry(slot).or_default();
+            let (present, eviction) = (victims.rank(key, record, quota, cx), quota.eviction);
+            let victims = cx.replica.quotas.victims.entry(slot).or_default();
             victims.replace(key, present, eviction);
-            victims.note_value(eviction, self.now);
+            victims.note_value(eviction, cx.now);
         }
     }
 
     /// Adds a page to a search for keys to evict. Returns false if the page was read for something else.
-    pub(crate) fn searched_page(&mut self, page: &Page) -> bool {
-        let is_searched = self.replica.quotas.victims.get(&page.slot).is_some_and(|it| it.reads(page.job));
+    pub(crate) fn searched_page(page: &Page, cx: &mut Context<'_>) -> bool {
+        let is_searched = cx.replica.quotas.victims.get(&page.slot).is_some_and(|it| it.reads(page.job));
         if is_searched {
-            self.with_victims(page.slot, |victims, quota, cx| victims.take(page, quota, cx));
-            self.queue_step(Step::NextBatch(page.slot));
+            Quotas::with_victims(page.slot, |victims, quota, cx| victims.take(page, quota, cx), cx);
+            cx.queue_step(Step::NextBatch(page.slot));
         }
         is_searched
     }
 
-    fn with_victims<T>(&mut self, slot: Slot, act: impl FnOnce(&mut Victims, &Quota, &mut Self) -> T) -> T {
+    fn with_victims<T>(
+        slot: Slot,
+        act: impl FnOnce(&mut Victims, &Quota, &mut Context<'_>) -> T,
+        cx: &mut Context<'_>,
+    ) -> T {
         // The ranking needs the present marker.
-        super::KnownFlushes::of(slot, self);
-        let quotas = &mut self.replica.quotas;
+        super::KnownFlushes::of(slot, cx);
+        let quotas = &mut cx.replica.quotas;
         let (mut victims, quota) =
             (quotas.victims.remove(&slot).unwrap_or_default(), quotas.limits[&slot].clone());
-        let result = act(&mut victims, &quota, self);
-        self.replica.quotas.victims.insert(slot, victims);
+        let result = act(&mut victims, &quota, cx);
+        cx.replica.quotas.victims.insert(slot, victims);
         result
     }
 }
@@ -259,7 +265,8 @@ impl RunUsage {
     /// Whether each counted change leaves some room in the namespace.
     pub(crate) fn has_room(&self, slot: Slot, cx: &Context<'_>) -> bool {
         cx.replica.quotas.limits.get(&slot).is_none_or(|quota| {
-            let bytes = cx.hidden(slot).bytes_of(quota.namespace).saturating_add_signed(self.peak_bytes);
+            let bytes =
+                cx.storage().hidden(slot).bytes_of(quota.namespace).saturating_add_signed(self.peak_bytes);
             bytes <= quota.max_bytes - quota.max_bytes / ROOM_PART
         })
     }
@@ -267,7 +274,8 @@ impl RunUsage {
     /// The size of the namespace after a change. `None`: it seems too large, and a poll must confirm that.
     fn size_after(&self, slot: Slot, demand: &Demand, is_first: bool, cx: &mut Context<'_>) -> Option<u64> {
         let quota = &cx.replica.quotas.limits[&slot];
-        let own_bytes = cx.hidden(slot).bytes_of(quota.namespace).saturating_add_signed(-self.flushed_bytes);
+        let own_bytes =
+            cx.storage().hidden(slot).bytes_of(quota.namespace).saturating_add_signed(-self.flushed_bytes);
         let after = |bytes: u64| bytes.saturating_add_signed(self.added_bytes + demand.added_bytes);
         if demand.added_bytes <= 0 || after(own_bytes) <= quota.max_bytes {
             return Some(after(own_bytes));
@@ -301,46 +309,50 @@ impl RunUsage {
             self.added_bytes += demand.added_bytes;
             return Fit::Without(Vec::new());
         }
-        cx.with_victims(slot, |victims, quota, cx| {
-            let can_fit = demand.own_bytes as u64 <= quota.max_bytes;
-            let (mut last, mut chosen, mut freed) = (self.last_victim.clone(), BTreeMap::new(), 0);
-            // The reads of this run are not in the sketch yet. Their keys go only if there are no others.
-            let mut spares_read = quota.eviction.use_order().is_some();
-            while can_fit && (freed < needed || freed < excess && chosen.len() < CATCH_UP_KEYS.get()) {
-                let Some(victim) = victims.after(last.as_deref()) else {
-                    if !spares_read || freed >= needed || victims.may_find_more(quota, cx) {
-                        break;
+        Quotas::with_victims(
+            slot,
+            |victims, quota, cx| {
+                let can_fit = demand.own_bytes as u64 <= quota.max_bytes;
+                let (mut last, mut chosen, mut freed) = (self.last_victim.clone(), BTreeMap::new(), 0);
+                // The reads of this run are not in the sketch yet. Their keys go only if there are no others.
+                let mut spares_read = quota.eviction.use_order().is_some();
+                while can_fit && (freed < needed || freed < excess && chosen.len() < CATCH_UP_KEYS.get()) {
+                    let Some(victim) = victims.after(last.as_deref()) else {
+                        if !spares_read || freed >= needed || victims.may_find_more(quota, cx) {
+                            break;
+                        }
+                        (last, spares_read) = (None, false);
+                        continue;
+                    };
+                    let key = &victim.key;
+                    let stays = is_written(key) || spares_read && is_read(key) || chosen.contains_key(key);
+                    if !stays && victims.confirm(&victim, quota, cx) {
+                        freed += victim.bytes;
+                        chosen.insert(key.clone(), Arc::clone(&victim));
                     }
-                    (last, spares_read) = (None, false);
-                    continue;
-                };
-                let key = &victim.key;
-                let stays = is_written(key) || spares_read && is_read(key) || chosen.contains_key(key);
-                if !stays && victims.confirm(&victim, quota, cx) {
-                    freed += victim.bytes;
-                    chosen.insert(key.clone(), Arc::clone(&victim));
+                    last = Some(victim);
                 }
-                last = Some(victim);
-            }
-            if freed >= needed {
-                self.added_bytes += demand.added_bytes - freed;
-                self.last_victim = last;
-                return Fit::Without(victims.choose(chosen, quota, cx));
-            }
-            if bytes <= quota.ceiling_bytes() && (demand.removes || (quota.is_exempt)(change)) {
-                self.added_bytes += demand.added_bytes;
-                return Fit::Without(Vec::new());
-            }
-            match can_fit && victims.may_find_more(quota, cx) {
-                true if is_first => {
-                    victims.await_search(quota, cx);
-                    Fit::Later
+                if freed >= needed {
+                    self.added_bytes += demand.added_bytes - freed;
+                    self.last_victim = last;
+                    return Fit::Without(victims.choose(chosen, quota, cx));
                 }
-                true => Fit::NextBatch,
-                // The keys that the earlier changes write can go once they are decided.
-                false if can_fit && !is_first && self.last_victim.is_some() => Fit::NextBatch,
-                false => Fit::Refused(quota.refusal.clone()),
-            }
-        })
+                if bytes <= quota.ceiling_bytes() && (demand.removes || (quota.is_exempt)(change)) {
+                    self.added_bytes += demand.added_bytes;
+                    return Fit::Without(Vec::new());
+                }
+                match can_fit && victims.may_find_more(quota, cx) {
+                    true if is_first => {
+                        victims.await_search(quota, cx);
+                        Fit::Later
+                    }
+                    true => Fit::NextBatch,
+                    // The keys that the earlier changes write can go once they are decided.
+                    false if can_fit && !is_first && self.last_victim.is_some() => Fit::NextBatch,
+                    false => Fit::Refused(quota.refusal.clone()),
+                }
+            },
+            cx,
+        )
     }
 }

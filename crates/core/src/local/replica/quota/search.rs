@@ -210,11 +210,11 @@ fn victims_in(page: &Page, quota: &Quota, cx: &Context<'_>) -> impl Iterator<Ite
 }
 
 fn keys(quota: &Quota, cx: &Context<'_>) -> u64 {
-    cx.hidden(quota.namespace.into()).keys_in(0, Databases::All(Some(quota.namespace)))
+    cx.storage().hidden(quota.namespace.into()).keys_in(0, Databases::All(Some(quota.namespace)))
 }
 
 pub(super) fn expiring_keys(quota: &Quota, cx: &Context<'_>) -> u64 {
-    cx.hidden(quota.namespace.into()).tally(quota.namespace).expiring.total()
+    cx.storage().hidden(quota.namespace.into()).tally(quota.namespace).expiring.total()
 }
 
 /// Whether a search is sure to find keys.

@@ -1,16 +1,14 @@
 //! The keys that a full namespace evicts next, and when more of them are searched (rule R96).
 
 use super::{
-    super::{
-        Context,
-        batch::{NotLoaded, load},
-    },
     ranking::{Ranking, Victim},
     search::{SEARCH_KEYS, SearchStep, VictimSearch, expiring_keys},
 };
 use crate::{
     Knob, knob,
     local::eviction::{Eviction, Quota},
+    local::replica::Context,
+    local::replica::proposals::loaded::{NotLoaded, load},
     records::storage::{JobId, Page},
     records::version::Record,
     time::hlc::Now,
