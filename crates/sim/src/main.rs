@@ -163,7 +163,7 @@ struct Totals {
     fast_replies: u64,
     local_reads: u64,
     attached: [u64; 2],
-    second_rounds: u64,
+    declined_offers: u64,
     read_repairs: u64,
     hints: u64,
     hints_refused: u64,
@@ -200,8 +200,8 @@ fn run_seeds(arguments: &Arguments, bug: Bug) -> bool {
     println!("faults      {faults}, {} failed syncs among them", totals.syncs_failed);
     println!("violations  {}", totals.violations);
     println!(
-        "inside      {frames} frames, {} second rounds, {} read repairs, {} hints delivered, {} times declared down, {} times amnesia",
-        totals.second_rounds, totals.read_repairs, totals.hints, totals.downs, totals.amnesia
+        "inside      {frames} frames, {} declined offers, {} read repairs, {} hints delivered, {} times declared down, {} times amnesia",
+        totals.declined_offers, totals.read_repairs, totals.hints, totals.downs, totals.amnesia
     );
     let [done, void] = totals.rounds;
     println!(
@@ -240,7 +240,7 @@ impl Totals {
         self.local_reads += report.local_reads;
         self.attached[0] += report.attached[0];
         self.attached[1] += report.attached[1];
-        self.second_rounds += report.second_rounds;
+        self.declined_offers += report.declined_offers;
         self.read_repairs += report.read_repairs;
         self.hints += report.hints;
         self.hints_refused += report.hints_refused;

@@ -65,8 +65,8 @@ pub struct RunReport {
     pub fast_replies: u64,
     /// Proposals that were attached to their prepare, and how many of them were declined.
     pub attached: [u64; 2],
-    /// Plain writes that needed a second round.
-    pub second_rounds: u64,
+    /// Offers that all owners have declined.
+    pub declined_offers: u64,
     /// Records that reads repaired.
     pub read_repairs: u64,
     /// Read-modify-writes that clients have sent again.
@@ -235,7 +235,7 @@ pub fn run_plan(plan: RunPlan, trace: bool) -> RunReport {
         large_frames: world.stats.large_frames,
         fast_replies: world.servers.iter().map(|server| server.fast_replies).sum(),
         attached: [0, 1].map(|at| world.servers.iter().map(|server| server.attached()[at]).sum()),
-        second_rounds: world.stats.second_rounds,
+        declined_offers: world.stats.declined_offers,
         read_repairs: world.stats.read_repairs,
         repeats: world.stats.repeats,
         hints: world.stats.hints,

@@ -71,7 +71,7 @@ pub struct Stats {
     pub batches: u64,
     /// Frames that small ones may overtake.
     pub large_frames: u64,
-    pub second_rounds: u64,
+    pub declined_offers: u64,
     pub read_repairs: u64,
     /// Read-modify-writes that clients have sent again.
     pub repeats: u64,

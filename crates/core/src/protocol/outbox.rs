@@ -92,7 +92,7 @@ pub enum Event {
     /// A context or record named a write of this server that the server has forgotten (rule R18).
     Amnesia,
     /// All owners have declined the offer of a plain write, so it was minted again.
-    SecondRound,
+    OfferDeclined,
     /// A plain write at a level below a majority was beaten: the later timestamp wins.
     BeatenBelowMajority,
     /// A plain write has arrived late, and has replaced read-modify-writes that were applied after it (rule R32).

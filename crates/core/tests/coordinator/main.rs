@@ -153,7 +153,7 @@ fn a_plain_write_after_another_completed_never_loses_to_its_faster_clock() {
             let read = cluster.value(at, "k", level(3, true));
             assert_eq!(read.as_deref(), Some(winner), "{bug:?} at s{at}");
         }
-        let rounds = cluster.events.iter().filter(|(_, event)| *event == Event::SecondRound).count();
+        let rounds = cluster.events.iter().filter(|(_, event)| *event == Event::OfferDeclined).count();
         assert_eq!(rounds, usize::from(bug == Bug::None));
     }
 }

@@ -103,7 +103,7 @@ fn waves(cluster: &mut Cluster) -> String {
 }
 
 fn declined_offers(cluster: &Cluster) -> usize {
-    cluster.events.iter().filter(|(_, event)| *event == Event::SecondRound).count()
+    cluster.events.iter().filter(|(_, event)| *event == Event::OfferDeclined).count()
 }
 
 /// Answers all offers that are under way as an owner does that cannot judge them. Their writes then take a read phase.

@@ -27,7 +27,7 @@ fn with_fast(key: &str) -> Cluster {
 
 /// How many offers of s3 all owners have declined.
 fn declined(cluster: &Cluster) -> usize {
-    cluster.events.iter().filter(|event| **event == (MemberNumber(3), Event::SecondRound)).count()
+    cluster.events.iter().filter(|event| **event == (MemberNumber(3), Event::OfferDeclined)).count()
 }
 
 #[test]

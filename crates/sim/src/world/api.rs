@@ -167,7 +167,7 @@ impl World {
     /// Counts what a shard reports.
     pub fn count(&mut self, event: outbox::Event) {
         match event {
-            outbox::Event::SecondRound => self.stats.second_rounds += 1,
+            outbox::Event::OfferDeclined => self.stats.declined_offers += 1,
             outbox::Event::ReadRepair => self.stats.read_repairs += 1,
             outbox::Event::TransferMismatch { slot, peer } => {
                 self.mismatch.get_or_insert(format!(

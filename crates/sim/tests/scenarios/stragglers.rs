@@ -70,7 +70,7 @@ impl Scene {
                 false => world.resume(server),
             }
         }
-        let straggles = |server: &usize| world.servers[server - 1].stats().any(|stats| stats.is_straggler);
+        let straggles = |server: &usize| world.servers[server - 1].stats().any(|stats| stats.is_unfit);
         self.verdicts.push((1..=SERVERS).filter(straggles).collect());
         self.verdicts.dedup();
     }

@@ -82,7 +82,7 @@ impl Coordinator {
         cx: &Context<'_>,
     ) -> Result<(), SlowReason> {
         if let Access::LocalRead = access {
-            SlowReason::Level.unless(!level.strict && cx.needed(slot, level.need) == 1)?;
+            SlowReason::Level.unless(cx.needed(slot, level.need) == 1)?;
             SlowReason::NotOwner.unless(cx.tally(slot, level, iter::once(cx.config.me)) >= 1)?;
         } else {
             SlowReason::Level.unless(!level.need.is_by_dc())?;
@@ -117,7 +117,9 @@ impl Coordinator {
         cx: &mut Context<'_>,
     ) -> Option<ReadAnswer> {
         let slot = Slot::of(key);
-        let mut record = Record::decode(self.local_record(slot, key, level, cx)?).ok()?;
+        // A strict read of an expired value has the expiry decided (rule R76).
+        let stored = if level.strict { None } else { self.local_record(slot, key, level, cx) };
+        let mut record = Record::decode(stored?).ok()?;
         if tree::collectable_from(&record).is_some_and(|from| from <= cx.slot_meta(slot).watermark) {
             record = Record::default();
         }
@@ -142,7 +144,9 @@ impl Coordinator {
     #[inline(always)]
     fn local_record(&mut self, slot: Slot, key: &[u8], level: Level, cx: &mut Context<'_>) -> Option<Bytes> {
         self.fast_guard(Access::LocalRead, (slot, key), level, cx).ok()?;
-        cx.fast_record(slot, key, RecordUse::Local).ok()
+        let usage =
+            if level.strict { RecordUse::LocalQuorumRead { is_strict: true } } else { RecordUse::Local };
+        cx.fast_record(slot, key, usage).ok()
     }
 
     /// Starts a client's request on the fast path. Returns false for the slow path: then only the reason's counter has changed.

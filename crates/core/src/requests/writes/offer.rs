@@ -285,7 +285,7 @@ impl Coordinator {
             true => Offers::abandon(&key, cx),
             false => Offers::close(&key, cx),
         }
-        cx.out.events.push(Event::SecondRound);
+        cx.out.events.push(Event::OfferDeclined);
         for &op in group.iter().rev() {
             let Some(write) = self.operations.write(op) else { continue };
             (write.stage, write.check) = (WriteStage::Waiting, check.clone());

@@ -68,7 +68,7 @@ numbers! {
         "shared_reads" shard.shared_reads
             => counter("shared_reads", "Reads of hot keys answered together with another read");
         "hedged" shard.hedged => counter("hedged", "Requests sent to a further server because one was slow");
-        "straggling_shards" u64::from(shard.is_straggler)
+        "straggling_shards" u64::from(shard.is_unfit)
             => gauge("straggling_shards", "Shards of this server that others avoid because they are slow");
         "attached_proposals" shard.attached.sent
             => counter("attached_proposals", "Proposals for changes that were sent together with their prepare");
