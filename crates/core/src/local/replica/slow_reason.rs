@@ -1,4 +1,4 @@
-//! Why a request has left the fast path, and counters of these reasons. The guards in `coordinator::fast` and
+//! Why a request has left the fast path, and counters of these reasons. The guards in `requests::fast` and
 //! `replica::fast` decide.
 
 use core::ops::AddAssign;
