@@ -200,6 +200,8 @@ bugs! {
     LateForwardsApplied,
     /// R45: two owners may give the same timestamp to their writes of a key.
     TimesShared,
+    /// R45: they may, and an owner counts for a strict read although its open proposal ties with its record.
+    TiesIgnored,
     /// R38: `DEL` is a plain write, minted by whichever server receives it.
     DeleteAnywhere,
     /// R38: the proposer deletes with a plain write whatever its record holds.
@@ -440,7 +442,8 @@ impl Bug {
     ];
 
     /// The mistakes that would make offers lose linearizability.
-    pub const OF_OFFERS: [Bug; 10] = [
+    pub const OF_OFFERS: [Bug; 11] = [
+        Bug::TiesIgnored,
         Bug::DeclinedOfferStored,
         Bug::OfferStoredFirst,
         Bug::MintedAgainAfterOneRefusal,

@@ -304,7 +304,7 @@ pub(crate) fn healthy_stand_ins<'a>(
 /// The timestamps that this server may give to the writes of a slot (rule R45).
 #[inline]
 pub(crate) fn residue(slot: Slot, cx: &Context<'_>) -> Residue {
-    if cx.config.bug.is(Bug::TimesShared) {
+    if cx.config.bug.is(Bug::TimesShared) || cx.config.bug.is(Bug::TiesIgnored) {
         return Residue::ALL;
     }
     let (owners, is_me) = (cx.layout.owner_set(slot), |owner: &MemberNumber| *owner == cx.config.me);

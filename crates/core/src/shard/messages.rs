@@ -15,8 +15,7 @@ use crate::{
     local::replica::{Context, uses},
     operations::{Again, Origin, OwnerAnswer},
     protocol::message::{
-        BatchAnswer, Body, BodyRef, Exchange, Message, MessageRef, OpId, OpRef, ReadVerdict, Terms,
-        WriteVerdict,
+        BatchAnswer, Body, BodyRef, Exchange, Message, MessageRef, OpId, ReadVerdict, Terms, WriteVerdict,
     },
     protocol::outbox::{Action, Outbox},
     protocol::request::{Outcome, Rejected, Request},
@@ -67,13 +66,7 @@ impl Shard {
             // In a loop of their own, the cache misses overlap.
             for message in messages {
                 match message.body {
-                    BodyRef::Attached { write, .. } => Write::short_key_of(write)
-                        .into_iter()
-                        .for_each(|key| alone::prefetch_promise(message.slot, key, cx)),
                     BodyRef::Decided { .. } => Acceptor::prefetch_commit(message.slot, cx),
-                    BodyRef::Forward { key, request: OpRef::Rmw(_), .. } => {
-                        alone::prefetch_promise(message.slot, key, cx)
-                    }
                     BodyRef::Stored => machines.coordinator.proposer().prefetch_vote(message.slot, cx),
                     _ => {}
                 }

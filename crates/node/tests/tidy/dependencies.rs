@@ -16,7 +16,16 @@ const ALLOWED: [(&str, &[&str], Outside); 16] = [
     (
         "core",
         &[],
-        Outside::Only(&["bytes", "hex", "memchr", "safe_arch", "siphasher", "smallvec", "xxhash-rust"]),
+        Outside::Only(&[
+            "bytes",
+            "hashbrown",
+            "hex",
+            "memchr",
+            "safe_arch",
+            "siphasher",
+            "smallvec",
+            "xxhash-rust",
+        ]),
     ),
     ("wire", &["core"], Outside::Only(&["base64", "bytes", "crc32c", "memchr", "smallvec"])),
     (

@@ -75,6 +75,11 @@ pub struct CallDelivery {
 
 /// Chooses the calls of all clients, and keeps their history. Methods without a comment are those of [`Users`].
 pub trait CallSource {
+    /// Whether a call gets a timeout of a few milliseconds.
+    fn is_hurried(&self, _call: usize) -> bool {
+        false
+    }
+
     /// The calls that an idle client sends together.
     fn next(&mut self, client: usize, now_us: u64, rng: &mut Rng) -> Vec<Submission>;
 
@@ -179,6 +184,9 @@ impl<S: CallSource> CallDriver<S> {
         // Most faults end before the default timeout.
         if self.health == Health::Faults && chance(&mut self.rng, 200) {
             env.timeout_ms = self.rng.u64(100..700);
+        }
+        if self.source.is_hurried(submission.call) {
+            env.timeout_ms = self.rng.u64(3..12);
         }
         env.deadline_ms = Some(env.timeout_ms);
         (server, SimConnection::new(env))

@@ -37,6 +37,8 @@ pub struct Workload {
     pub shares_slots: bool,
     /// Whether clients only race for the mixed keys, mostly with `SET` and `GET`.
     pub races: bool,
+    /// Whether some `SET`s have a deadline that a late message can miss.
+    pub hurries: bool,
     /// What goes wrong in the cluster.
     pub health: Health,
     /// How often clients take a lock, count on a hot key, count on many keys, issue a token, watch a key, send a
@@ -183,6 +185,10 @@ impl CallSource for Applications {
             unread.push(call.key);
         }
         Some(if call.reply.is_unclear() { Ending::Unclear } else { Ending::Rejected })
+    }
+
+    fn is_hurried(&self, call: usize) -> bool {
+        self.workload.hurries && self.calls[call].command == Command::Set && call.is_multiple_of(2)
     }
 
     fn has_held(&self, client: usize) -> bool {

@@ -34,7 +34,13 @@ pub fn plan(base: RunPlan) -> RunPlan {
         _ => (0, OPERATIONS),
     };
     RunPlan {
-        apps: Some(Workload { shares_slots: false, races: false, health, weights: works(&mut rng) }),
+        apps: Some(Workload {
+            shares_slots: false,
+            races: false,
+            hurries: false,
+            health,
+            weights: works(&mut rng),
+        }),
         shards: (0..servers).map(|_| rng.u16(1..=2)).collect(),
         replicas: 3,
         style: Style {

@@ -50,16 +50,19 @@ pub fn plan(base: RunPlan) -> RunPlan {
 }
 
 /// An owner declines an offer only if the coordinator has missed a write, and its clock is behind. So links are slow again and again.
-/// In a fifth of the seeds syncs are slow instead, and servers lose their power.
+/// In a fifth of the seeds syncs are slow instead, and servers lose their power. In two further fifths many messages are late, and
+/// writes have short deadlines or run in batches.
 fn races(base: RunPlan, workload: Workload, rng: &mut Rng) -> RunPlan {
     let (servers, cuts_power) = ([3, 3, 3, 3, 4, 5][rng.usize(..6)], base.seed.is_multiple_of(5));
+    let (hurries, shares_slots) = (base.seed % 5 == 1, base.seed % 5 == 2);
+    let is_rough = hurries || shares_slots;
     RunPlan {
-        apps: Some(Workload { races: true, shares_slots: chance(rng, 200), ..workload }),
+        apps: Some(Workload { races: true, hurries, shares_slots, ..workload }),
         shards: vec![1; servers],
         replicas: if servers == 5 && rng.bool() { 5 } else { 3 },
         style: Style {
-            delay_high_us: [500, 3_000][rng.usize(..2)],
-            straggle_per_mille: [10, 50, 150][rng.usize(..3)],
+            delay_high_us: if is_rough { 3_000 } else { [500, 3_000][rng.usize(..2)] },
+            straggle_per_mille: if is_rough { 200 } else { [10, 50, 150][rng.usize(..3)] },
             budget: 512,
             answer_budget: 256,
             ..base.style

@@ -119,14 +119,6 @@ pub(crate) fn drop_entered(slot: Slot, origin: BatchId, cx: &mut Context<'_>) {
     }
 }
 
-/// Prefetches what this owner needs to promise for a key.
-#[inline]
-pub(crate) fn prefetch_promise(slot: Slot, key: &[u8], cx: &Context<'_>) {
-    let acceptor = &cx.replica.acceptor;
-    acceptor.promises.prefetch(key_hash(&cx.layout.spec().digest_key, key));
-    acceptor.proposals.prefetch(slot);
-}
-
 /// Prefetches what this server needs to enter its own write.
 #[inline]
 pub(crate) fn prefetch_record(slot: Slot, write: &Write, cx: &mut Context<'_>) {

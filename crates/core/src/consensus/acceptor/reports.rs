@@ -36,11 +36,9 @@ pub(super) fn highest_decided<'r>(records: impl Iterator<Item = &'r Record>, cx:
     records.map(|record| record.seen.top(actor)).max().unwrap_or(0)
 }
 
-/// The names of keys in the table of promises, whose entries are prefetched.
+/// The names of keys in the table of promises.
 pub(super) fn hashes<'k>(keys: impl Iterator<Item = &'k Bytes>, cx: &Context<'_>) -> Vec<u64> {
-    let hashes = Vec::from_iter(keys.map(|key| key_hash(&cx.layout.spec().digest_key, key)));
-    hashes.iter().for_each(|hash| cx.replica.acceptor.promises.prefetch(*hash));
-    hashes
+    keys.map(|key| key_hash(&cx.layout.spec().digest_key, key)).collect()
 }
 
 /// Promises a ballot for the keys with these hashes.

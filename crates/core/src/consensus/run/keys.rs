@@ -208,7 +208,7 @@ impl<'a, 'b> Keys<'a, 'b> {
         let (mut record, lsn) = peeked.remove(key).map_or_else(|| source.load(key, need), Ok)?;
         let wall_ms = source.cx.now.wall_ms;
         if let Some((_, retries)) = &mut Arc::make_mut(&mut record).retries {
-            Arc::make_mut(retries).prepare_next_write(false, wall_ms);
+            Arc::make_mut(retries).prepare_next_write(wall_ms);
         }
         let is_flushed = flushes.as_ref().is_some_and(|it| it.deletes(key, &record));
         let value = if is_flushed { None } else { source.value(&record) };

@@ -14,7 +14,7 @@
 //! | `proposals` | the promises of Paxos, and accepted batches that are not in the records yet |
 //! | `growth` | which changes shrink collections, and may use the reserve of the disk |
 //! | `offers` | whether an owner accepts an offered write, and the dots of its own offers |
-//! | `recent` | the hash table for promises |
+//! | `key_hash` | the hash by which tables in memory know a key |
 //! | `quorum` | how many answers a level needs, also by data centre |
 //! | `trees` | the sums of slots, which are counted again from time to time |
 //! | `size`, `quota` | the bytes of namespaces; their limits and their eviction |
@@ -48,6 +48,7 @@ mod flushes;
 mod growth;
 mod intents;
 mod join;
+mod key_hash;
 mod names;
 mod observers;
 mod offers;
@@ -56,7 +57,6 @@ pub(crate) mod places;
 pub(crate) mod quota;
 mod range_sums;
 mod reader;
-mod recent;
 mod record;
 mod scrub_pace;
 pub(crate) mod size;
@@ -77,13 +77,13 @@ pub(crate) use flush_removal::FlushRemovals;
 pub(crate) use flushes::{FlushMarkers, KnownFlushes};
 pub(crate) use growth::Growth;
 pub(crate) use intents::{NotedIntents, has_lasting_internal_keys};
+pub(crate) use key_hash::key_hash;
 pub(crate) use names::{IndexState, KeySummary, NameIndexes};
 pub(crate) use observers::{ObservedSlots, UNCHANGED};
 pub(crate) use offers::Offers;
 pub(crate) use proposals::Leases;
 pub use proposals::NamespaceReadStats;
 pub(crate) use reader::{Cursor, Progress};
-pub(crate) use recent::hash as key_hash;
 pub(crate) use record::Current;
 pub(crate) use slot_meta::Partial;
 pub use slow_reason::{SlowCounts, SlowPathStats, SlowReason};

@@ -33,7 +33,7 @@ pub enum RetryOutcome {
     Replied(Bytes),
     /// Applied. The reply was longer than [`RETRY_ANSWER_BYTES`].
     Done,
-    /// The order relative to a plain write is unknown, so the reply may be wrong.
+    /// The reply may be wrong. Only releases up to 0.6 store this.
     Unclear,
 }
 
@@ -165,15 +165,9 @@ impl Retries {
         self.floor = self.floor.max(self.list.remove(at).name);
     }
 
-    /// Prepares the list for the next decided write, and expires old names. `adopted`: whether the
-    /// previous write may have been decided without a plain write that is known now.
-    pub fn prepare_next_write(&mut self, adopted: bool, wall_ms: u64) {
-        for retry in self.list.iter_mut().filter(|retry| retry.is_new) {
-            retry.is_new = false;
-            if adopted {
-                retry.ended = RetryOutcome::Unclear;
-            }
-        }
+    /// Prepares the list for the next decided write, and expires old names.
+    pub fn prepare_next_write(&mut self, wall_ms: u64) {
+        self.list.iter_mut().for_each(|retry| retry.is_new = false);
         let mut floor = self.floor;
         self.list.retain(|retry| {
             let stays = retry.used_ms.saturating_add(RETRY_MS) >= wall_ms;
@@ -254,24 +248,13 @@ mod tests {
             [RetryStatus::Forgotten, RetryStatus::Forgotten]
         );
         assert_eq!((retries.look(token(3, 0)), retries.look(token(3, 1))), (replied("x"), RetryStatus::New));
-        retries.prepare_next_write(false, RETRY_MS + last);
+        retries.prepare_next_write(RETRY_MS + last);
         assert_eq!(
             (retries.look(token(last - 1, 0)), retries.look(token(last, 0))),
             (RetryStatus::Forgotten, replied("x"))
         );
-        retries.prepare_next_write(false, 3 * RETRY_MS);
+        retries.prepare_next_write(3 * RETRY_MS);
         assert_eq!((retries.list.len(), retries.look(token(last, 0))), (0, RetryStatus::Forgotten));
-    }
-
-    #[test]
-    fn only_the_last_answers_become_unclear() {
-        let mut retries = Retries::default();
-        retries.note(token(1, 0), &"a".into(), 0);
-        retries.prepare_next_write(false, 0);
-        retries.note(token(2, 0), &"b".into(), 0);
-        retries.prepare_next_write(true, 0);
-        assert_eq!(retries.look(token(1, 0)), replied("a"));
-        assert_eq!(retries.look(token(2, 0)), RetryStatus::Before(RetryOutcome::Unclear));
     }
 
     #[test]
@@ -304,7 +287,7 @@ mod tests {
             (replied("a"), RetryStatus::Forgotten)
         );
         assert_eq!(retries.look(token(last_ms + 1, 0)), RetryStatus::New);
-        retries.prepare_next_write(false, last_ms + RETRY_SINGLE_MS + 1);
+        retries.prepare_next_write(last_ms + RETRY_SINGLE_MS + 1);
         assert_eq!((retries.list.len(), retries.look(token(1, 2))), (RETRIES + 1, RetryStatus::New));
         assert!((2..=last_ms).all(|made_ms| retries.look(token(made_ms, 0)) != RetryStatus::New));
     }
@@ -315,12 +298,12 @@ mod tests {
         retries.note(token(1, 1), &"a".into(), RETRY_MS);
         retries.note(token(2, 1), &"b".into(), 2);
         assert_eq!(retries.keep_until_ms(), 2 * RETRY_MS);
-        retries.prepare_next_write(false, 2 * RETRY_MS);
+        retries.prepare_next_write(2 * RETRY_MS);
         assert_eq!(
             (retries.look(token(1, 1)), retries.look(token(2, 2))),
             (replied("a"), RetryStatus::Forgotten)
         );
-        retries.prepare_next_write(false, 2 * RETRY_MS + 1);
+        retries.prepare_next_write(2 * RETRY_MS + 1);
         assert_eq!(retries.look(token(1, 2)), RetryStatus::Forgotten);
     }
 }

@@ -97,7 +97,8 @@ impl Acceptor {
     pub(crate) fn may_tie_with_proposal(slot: Slot, key: &[u8], mark: Mark, cx: &Context<'_>) -> bool {
         let proposal = cx.replica.acceptor.proposals.get(slot, key);
         Acceptor::undecided_keys(slot, cx).is_none()
-            || proposal.is_some_and(|it| !it.is_learned && it.ties_with(mark))
+            || proposal
+                .is_some_and(|it| !it.is_learned && it.ties_with(mark) && !cx.config.bug.is(Bug::TiesIgnored))
     }
 
     /// The time of the oldest accepted proposal in a slot. A GC round must stay below that time.

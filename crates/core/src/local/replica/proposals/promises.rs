@@ -6,13 +6,21 @@
 //!
 //! A key is known by its hash. Two keys with the same hash share the higher promise, which is safe for both.
 
-use crate::{base::ids::MemberNumber, local::replica::recent::Recent};
+use crate::base::ids::MemberNumber;
+use hashbrown::HashTable;
 
-/// The highest promised ballot of each key, in two generations.
+#[derive(Clone, Copy, Debug)]
+struct Promise {
+    hash: u64,
+    ballot: u64,
+    to: MemberNumber,
+}
+
+/// The highest promised ballot of each key, in two generations. The order of the entries is never visible.
 #[derive(Debug, Default)]
 pub(crate) struct Promises {
-    /// The ballot, and to whom it was promised.
-    keys: Recent<(u64, MemberNumber)>,
+    newer: HashTable<Promise>,
+    older: HashTable<Promise>,
     /// The highest ballots of the newer and the older generation.
     highest: [u64; 2],
     /// An upper bound on the ballots that were promised for unlisted keys.
@@ -22,45 +30,31 @@ pub(crate) struct Promises {
 }
 
 impl Promises {
-    pub(crate) fn above(floor: u64) -> Promises {
+    pub(super) fn above(floor: u64) -> Promises {
         Promises { floor, ..Promises::default() }
     }
 
     /// The highest number that may have been promised for a key, and to whom if that is known.
-    pub(crate) fn of(&self, hash: u64) -> (u64, Option<MemberNumber>) {
-        self.keys.find(hash, |_| true).map_or((self.floor, None), |&(number, to)| (number, Some(to)))
-    }
-
-    /// Prefetches the promise of a key.
     #[inline]
-    pub(crate) fn prefetch(&self, hash: u64) {
-        self.keys.prefetch(hash);
+    pub(crate) fn of(&self, hash: u64) -> (u64, Option<MemberNumber>) {
+        let found = [&self.newer, &self.older].into_iter().find_map(|it| it.find(hash, |it| it.hash == hash));
+        found.map_or((self.floor, None), |it| (it.ballot, Some(it.to)))
     }
 
     /// Gives a promise, or returns the number that rules it out. The table has at most `most` keys, but at least two.
     #[inline]
-    pub(crate) fn give(&mut self, hash: u64, number: u64, to: MemberNumber, most: usize) -> Result<(), u64> {
+    pub(crate) fn give(&mut self, hash: u64, ballot: u64, to: MemberNumber, most: usize) -> Result<(), u64> {
         let (highest, holder) = self.of(hash);
-        if number < highest || number == highest && holder != Some(to) {
+        if ballot < highest || ballot == highest && holder != Some(to) {
             return Err(highest);
         }
-        if self.is_full(most) {
-            self.forget_older();
+        if self.newer.len() >= most / 2 + self.extra_keys {
+            self.floor = self.floor.max(self.highest[1]);
+            self.highest = [0, self.highest[0]];
+            self.older = core::mem::replace(&mut self.newer, HashTable::with_capacity(most / 2));
         }
-        self.highest[0] = self.highest[0].max(number);
-        self.keys.set(hash, (number, to));
+        self.highest[0] = self.highest[0].max(ballot);
+        self.newer.entry(hash, |it| it.hash == hash, |it| it.hash).insert(Promise { hash, ballot, to });
         Ok(())
-    }
-
-    /// Whether the next promise needs [`Self::forget_older`].
-    pub(crate) fn is_full(&self, most: usize) -> bool {
-        self.keys.newer_len() >= most / 2 + self.extra_keys
-    }
-
-    /// Drops the older generation, and raises the floor above its ballots.
-    pub(crate) fn forget_older(&mut self) {
-        self.floor = self.floor.max(self.highest[1]);
-        self.highest = [0, self.highest[0]];
-        self.keys.forget_older();
     }
 }

@@ -5,7 +5,6 @@
 
 use crate::{
     base::ids::Lsn,
-    base::prefetch::prefetch,
     limits::SLOTS,
     protocol::message::{BatchId, HeldProposal},
     records::slot::Slot,
@@ -124,12 +123,6 @@ impl Proposals {
     #[inline]
     fn place(&self, slot: Slot) -> Option<usize> {
         usize::from(*self.places.get(usize::from(slot.number()))?).checked_sub(1)
-    }
-
-    /// Prefetches whether a slot has proposals.
-    #[inline]
-    pub(crate) fn prefetch(&self, slot: Slot) {
-        prefetch(self.places.get(usize::from(slot.number())));
     }
 
     /// The proposals of a slot, sorted by key.

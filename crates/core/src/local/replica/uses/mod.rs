@@ -6,7 +6,7 @@
 mod copies;
 mod message;
 
-use super::{Context, recent};
+use super::{Context, key_hash};
 use crate::{
     base::ids::{Epoch, MemberNumber},
     limits::{CELLS, SLOTS},
@@ -28,7 +28,7 @@ const AHEAD_MS: u64 = 3_600_000;
 
 /// The hash of a key. In a cell it includes the slot, so that a server can copy only the scores of its own slots.
 fn hash(digest_key: &DigestKey, scope: UseScope, slot: Slot, key: &[u8]) -> u32 {
-    let hash = (recent::hash(digest_key, key) >> 32) as u32;
+    let hash = (key_hash(digest_key, key) >> 32) as u32;
     match scope {
         UseScope::Namespace(_) => hash,
         UseScope::Cell(_) => hash / CELL_SLOTS * CELL_SLOTS + u32::from(slot.number() / CELLS),
