@@ -25,9 +25,9 @@ use crate::{
 use alloc::vec::Vec;
 use bytes::Bytes;
 
-/// The first byte of an `over` that has the old record's digest before its prefix. No record begins with this byte. An owner needs
-/// the digest unless both records count in the key's leaf, that is unless both have a value that does not expire.
-const WITH_DIGEST: u8 = 0;
+/// The first byte of an `over` that has an [`Effect`] before its prefix. No record begins with this byte. An owner needs
+/// that unless both records count in the key's leaf, that is unless both have a value that does not expire.
+const WITH_EFFECT: u8 = 0;
 /// The first byte of an `over` that has a [`SumProof`] before one of its other forms. No record begins with this byte either.
 const WITH_PROOF: u8 = 0xff;
 
@@ -52,6 +52,44 @@ pub(crate) struct Overwrite {
     pub(crate) record: Bytes,
 }
 
+/// What an overwrite does to the count of live keys and to the sums of its slot.
+#[derive(Clone, Copy)]
+struct Effect {
+    live: i8,
+    old: Item,
+    new: Item,
+}
+
+impl Effect {
+    fn encode(self, out: &mut Vec<u8>) {
+        out.extend_from_slice(&[WITH_EFFECT, self.live as u8]);
+        out.extend_from_slice(&self.old.digest.to_le_bytes());
+        [self.old, self.new].iter().for_each(|item| out.extend_from_slice(&item.bucket().to_le_bytes()));
+    }
+
+    /// The effect in an `over` without a proof, and the prefix of the old record.
+    #[inline(always)]
+    fn decode(over: &[u8], change: u128) -> Option<(Effect, &[u8])> {
+        let (live, rest) = match over {
+            [WITH_EFFECT, live @ (0 | 1 | 0xff), rest @ ..] => (*live as i8, rest),
+            [] | [WITH_EFFECT | WITH_PROOF, ..] => return None,
+            _ => return Some((Effect { live: 0, old: Item::default(), new: Item::of_leaf(change) }, over)),
+        };
+        let (digest, rest) = rest.split_first_chunk()?;
+        let (old, rest) = rest.split_first_chunk()?;
+        let (new, head) = rest.split_first_chunk()?;
+        let old = Item::in_bucket(u128::from_le_bytes(*digest), u64::from_le_bytes(*old))?;
+        let new = Item::in_bucket(old.digest.wrapping_add(change), u64::from_le_bytes(*new))?;
+        Some((Effect { live, old, new }, head))
+    }
+
+    #[inline(always)]
+    fn store(self, (slot, key): (Slot, &[u8]), record: &[u8], cx: &mut Context<'_>) -> Lsn {
+        let sums = Trees::changed(slot, key, self.live, self.old, self.new, cx);
+        cx.store.apply(slot, &[Mutation::Put { key, record, live: self.live, sums: &sums }])
+    }
+}
+
 impl Overwrite {
     pub(crate) fn parts(&self) -> (&[u8], u128, &[u8]) {
         (&self.over, self.change, &self.record)
@@ -65,9 +103,9 @@ impl Overwrite {
         is_unchanged: bool,
         cx: &mut Context<'_>,
     ) -> Result<Lsn, SlowReason> {
-        if matches!(over, [WITH_DIGEST | WITH_PROOF, ..]) || !is_unchanged {
+        let Some((effect, head)) = Effect::decode(over, change).filter(|_| is_unchanged) else {
             return store_overwrite((slot, key), (over, change, record), cx);
-        }
+        };
         // This server still owns the slot: a new layout ends all fast operations.
         let meta = cx.stored_meta(slot);
         SlowReason::Record.unless(Record::time_of(record) > Some(meta.fence.max(meta.watermark)))?;
@@ -75,9 +113,8 @@ impl Overwrite {
         SlowReason::Proposal.unless(!cx.replica.acceptor.holds_proposal(slot, key))?;
         SlowReason::Backpressure.unless(cx.storage().admits().is_ok())?;
         cx.allows_fast(slot, key, RecordUse::Local)?;
-        crate::slow_assert!(cx.store.get_from_memory(slot, key).is_none_or(|it| it.0.starts_with(over)));
-        let sums = Trees::changed(slot, key, 0, Item::default(), Item::of_leaf(change), cx);
-        Ok(cx.store.apply(slot, &[Mutation::Put { key, record, live: 0, sums: &sums }]))
+        crate::slow_assert!(cx.store.get_from_memory(slot, key).is_none_or(|it| it.0.starts_with(head)));
+        Ok(effect.store((slot, key), record, cx))
     }
 
     #[inline]
@@ -244,65 +281,40 @@ pub(crate) fn store_overwrite(
     (over, change, record): (&[u8], u128, &[u8]),
     cx: &mut Context<'_>,
 ) -> Result<Lsn, SlowReason> {
-    if let [WITH_PROOF, over @ ..] = over {
-        return store_proven_overwrite((slot, key), (over, change, record), cx);
-    }
     let time = Record::time_of(record).ok_or(SlowReason::Record)?;
-    let stored = cx.fast_record(slot, key, RecordUse::Write(time))?;
-    let new = Record::glance(record).ok_or(SlowReason::Record)?;
-    let has_version = new.value.is_some();
-    let is_blind = cx.config.bug.is(Bug::OverwriteNotCompared) && !stored.is_empty();
-    let is_same = |head: &[u8]| stored.starts_with(head) && head.is_empty() == stored.is_empty() || is_blind;
-    let (live, old, new) = match over.split_first() {
-        Some((&WITH_DIGEST, rest)) => {
-            let (digest, head) = rest.split_first_chunk().ok_or(SlowReason::Record)?;
-            SlowReason::Record.unless(is_same(head))?;
-            let old = Record::glance(&stored).ok_or(SlowReason::Record)?;
-            let (digest, had_version) = (u128::from_le_bytes(*digest), old.value.is_some());
-            let item = |hi| Item::of_parts(digest, had_version, old.expires_ms, hi);
-            let new = Item::of_parts(digest.wrapping_add(change), has_version, new.expires_ms, time);
-            let live = i8::from(has_version) - i8::from(had_version);
-            (live, Record::time_of(&stored).map_or(Item::default(), item), new)
-        }
-        Some(_) if is_same(over) && has_version && new.expires_ms.is_none() => {
-            (0, Item::default(), Item::of_leaf(change))
-        }
-        _ => return Err(SlowReason::Record),
+    let (is_proven, over) = match over {
+        [WITH_PROOF, over @ ..] => check_proof(slot, over, cx).ok_or(SlowReason::Record)?,
+        _ => (false, over),
     };
-    crate::slow_assert!(is_blind || is_overwritten((slot, key), &stored, record, (old, new), cx));
-    let sums = Trees::changed(slot, key, live, old, new, cx);
-    Ok(cx.store.apply(slot, &[Mutation::Put { key, record, live, sums: &sums }]))
+    let (effect, head) = Effect::decode(over, change).ok_or(SlowReason::Record)?;
+    if is_proven {
+        cx.allows_fast(slot, key, RecordUse::Write(time))?;
+        cx.replica.writes_without_lookup += 1;
+    } else {
+        let stored = cx.fast_record(slot, key, RecordUse::Write(time))?;
+        let is_blind = cx.config.bug.is(Bug::OverwriteNotCompared) && !stored.is_empty();
+        SlowReason::Record
+            .unless(stored.starts_with(head) && head.is_empty() == stored.is_empty() || is_blind)?;
+        crate::slow_assert!(
+            is_blind || is_overwritten((slot, key), &stored, record, (effect.old, effect.new), cx)
+        );
+    }
+    Ok(effect.store((slot, key), record, cx))
 }
 
-/// Stores a coordinator's record without a lookup, if its proof holds here. Otherwise compares the records.
+/// Whether the proof at the start of these bytes holds here, and the bytes after it.
 #[inline(never)]
-fn store_proven_overwrite(
-    (slot, key): (Slot, &[u8]),
-    (over, change, record): (&[u8], u128, &[u8]),
-    cx: &mut Context<'_>,
-) -> Result<Lsn, SlowReason> {
-    let (proof, over) = SumProof::decode(over).ok_or(SlowReason::Record)?;
-    SlowReason::Record.unless(over.first() != Some(&WITH_PROOF))?;
-    let holds = cx.storage().sums(slot).is_some_and(|sums| proof.holds_for(&sums));
-    if !(holds || cx.config.bug.is(Bug::SumNotCompared)) {
-        return store_overwrite((slot, key), (over, change, record), cx);
-    }
-    let time = Record::time_of(record).ok_or(SlowReason::Record)?;
-    cx.allows_fast(slot, key, RecordUse::Write(time))?;
-    let new = Record::glance(record).ok_or(SlowReason::Record)?;
-    let has_version = new.value.is_some();
-    let (old, live) = (proof.item(), i8::from(has_version) - i8::from(proof.had_version));
-    let new = Item::of_parts(old.digest.wrapping_add(change), has_version, new.expires_ms, time);
-    let sums = Trees::changed(slot, key, live, old, new, cx);
-    cx.replica.writes_without_lookup += 1;
-    Ok(cx.store.apply(slot, &[Mutation::Put { key, record, live, sums: &sums }]))
+fn check_proof<'a>(slot: Slot, bytes: &'a [u8], cx: &Context<'_>) -> Option<(bool, &'a [u8])> {
+    let (proof, rest) = SumProof::decode(bytes)?;
+    let holds = cx.store.sums(slot).is_some_and(|sums| proof.holds_for(&sums));
+    Some((holds || cx.config.bug.is(Bug::SumNotCompared), rest))
 }
 
 /// Puts the proof for a record before `over`. The buffer is overwritten.
 #[cold]
 fn add_proof(
     (slot, key): (Slot, &[u8]),
-    old: (Item, bool),
+    old: Item,
     over: &mut Bytes,
     buffer: &mut Vec<u8>,
     cx: &mut Context<'_>,
@@ -356,8 +368,8 @@ pub(crate) fn prepare_overwrite(
             (stored.slice(..before.head), cx.replica.copies.of(&encoded))
         } else {
             let length = encoded.len();
-            encoded.push(WITH_DIGEST);
-            encoded.extend_from_slice(&old.digest.to_le_bytes());
+            Effect { live: i8::from(after.has_version) - i8::from(before.has_version), old, new }
+                .encode(&mut encoded);
             encoded.extend_from_slice(&stored[..before.head]);
             let mut over = cx.replica.copies.of(&encoded);
             let record = over.split_to(length);
@@ -365,7 +377,7 @@ pub(crate) fn prepare_overwrite(
         };
         // A proof costs bytes and time, which pays only if lookups may need the disk.
         if cx.now.mono_ms < cx.replica.parked.cold_until_ms {
-            add_proof((slot, &write.key), (old, before.has_version), &mut over, &mut encoded, cx);
+            add_proof((slot, &write.key), old, &mut over, &mut encoded, cx);
         }
         Overwrite { over, change: new.digest.wrapping_sub(old.digest), record }
     });

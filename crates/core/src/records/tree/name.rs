@@ -155,9 +155,14 @@ impl Item {
         Item { digest, bucket: 0 }
     }
 
-    /// The item with this digest in the leaf or bucket with this name.
-    pub(super) fn in_sum(digest: u128, name: u64) -> Item {
-        Item { digest, bucket: if name < FIRST_BUCKET { 0 } else { name } }
+    /// The item with this digest in the bucket with this name, or with 0 in a leaf. `None`: no bucket has the name.
+    #[inline]
+    pub(crate) fn in_bucket(digest: u128, bucket: u64) -> Option<Item> {
+        (bucket == 0 || end(bucket).is_some()).then_some(Item { digest, bucket })
+    }
+
+    pub(crate) fn bucket(&self) -> u64 {
+        self.bucket
     }
 
     fn of(digest: u128, die_ms: Option<u64>, hi: Hlc) -> Item {

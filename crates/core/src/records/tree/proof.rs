@@ -5,23 +5,17 @@
 use super::{Item, Sum, name::records, sums::value_of};
 use alloc::vec::Vec;
 
-/// The record that a coordinator has overwritten, and the sum that the record was in.
+/// The leaf or bucket that an overwritten record was in, before the write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct SumProof {
-    /// The leaf or bucket before the write.
     sum: Sum,
-    /// The digest in the record's item.
-    digest: u128,
-    /// False for a tombstone.
-    pub(crate) had_version: bool,
 }
 
 impl SumProof {
     /// The proof for a record with this item, of which the key has this hash. `None`: there is no record.
-    pub(crate) fn new((old, had_version): (Item, bool), hash: u64, sums: &[Sum]) -> Option<SumProof> {
+    pub(crate) fn new(old: Item, hash: u64, sums: &[Sum]) -> Option<SumProof> {
         let name = old.name(hash, super::depth(sums));
-        let sum = Sum { name, value: value_of(sums, name) };
-        (old.digest != 0).then_some(SumProof { sum, digest: old.digest, had_version })
+        (old.digest != 0).then(|| SumProof { sum: Sum { name, value: value_of(sums, name) } })
     }
 
     /// Whether a slot with these sums has the record. False also if its tree is too shallow to tell.
@@ -29,26 +23,17 @@ impl SumProof {
         records(self.sum.value) > 0 && value_of(sums, self.sum.name) == self.sum.value
     }
 
-    /// The record's item.
-    pub(crate) fn item(&self) -> Item {
-        Item::in_sum(self.digest, self.sum.name)
-    }
-
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(&self.sum.name.to_le_bytes());
         out.extend_from_slice(&self.sum.value.to_le_bytes());
-        out.extend_from_slice(&self.digest.to_le_bytes());
-        out.push(self.had_version.into());
     }
 
     /// Also returns the bytes that follow.
     pub(crate) fn decode(bytes: &[u8]) -> Option<(SumProof, &[u8])> {
         let (name, rest) = bytes.split_first_chunk()?;
         let (value, rest) = rest.split_first_chunk()?;
-        let (digest, rest) = rest.split_first_chunk()?;
-        let (&had_version, rest) = rest.split_first().filter(|(flag, _)| **flag <= 1)?;
         let sum = Sum { name: u64::from_le_bytes(*name), value: u128::from_le_bytes(*value) };
-        Some((SumProof { sum, digest: u128::from_le_bytes(*digest), had_version: had_version == 1 }, rest))
+        Some((SumProof { sum }, rest))
     }
 }
 
@@ -56,7 +41,7 @@ impl SumProof {
 mod tests {
     use super::*;
 
-    const PROOF: SumProof = SumProof { sum: Sum { name: 9, value: 3 }, digest: 1, had_version: true };
+    const PROOF: SumProof = SumProof { sum: Sum { name: 9, value: 3 } };
 
     #[test]
     fn a_proof_holds_in_equal_and_deeper_trees() {
@@ -66,14 +51,14 @@ mod tests {
         assert!(holds(&[(8, 7), (9, 3), (1 << 20, 7)]));
         assert!(holds(&[(17, 7), (18, 1), (19, 2), (20, 7)]));
         assert!(!holds(&[(9, 4)]) && !holds(&[(8, 3)]) && !holds(&[(4, 3)]) && !holds(&[]));
-        assert!(!SumProof { sum: Sum { name: 9, value: 0 }, ..PROOF }.holds_for(&[]));
+        assert!(!SumProof { sum: Sum { name: 9, value: 0 } }.holds_for(&[]));
     }
 
     #[test]
     fn golden_bytes() {
         let mut bytes = Vec::new();
         PROOF.encode(&mut bytes);
-        assert_eq!(bytes, [&[9][..], &[0; 7], &[3], &[0; 15], &[1], &[0; 15], &[1]].concat());
+        assert_eq!(bytes, [&[9][..], &[0; 7], &[3], &[0; 15]].concat());
         assert_eq!(SumProof::decode(&bytes), Some((PROOF, &[][..])));
         assert!((0..bytes.len()).all(|length| SumProof::decode(&bytes[..length]).is_none()));
     }

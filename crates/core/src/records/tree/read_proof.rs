@@ -65,7 +65,7 @@ mod tests {
     #[test]
     fn a_record_that_expires_is_proven_by_its_bucket() {
         let own = sums(&[(4, 1), (FIRST_BUCKET, 7), (FIRST_BUCKET + 64, 2)]);
-        let proof = ReadProof::new(Item::in_sum(1, FIRST_BUCKET), 0, &own).unwrap();
+        let proof = ReadProof::new(Item::in_bucket(1, FIRST_BUCKET).unwrap(), 0, &own).unwrap();
         assert!(proof.holds_for(0, &own[1..]));
         assert!(!proof.holds_for(0, &sums(&[(4, 1), (FIRST_BUCKET, 8)])));
     }
