@@ -53,7 +53,7 @@ pub fn profile_against(bug: Bug) -> Profile {
         Bug::ExpiryUndecided => Profile::DefaultsClocks,
         Bug::AllCountAsLocal => Profile::DataCentres,
         Bug::PromiseNotKept | Bug::TokenNotCompared | Bug::DecisionsNotAwaited => Profile::Decide,
-        Bug::LateChangesAnswered | Bug::OtherDecisionTolerated => Profile::AppsThree,
+        Bug::LateChangesAnswered => Profile::AppsThree,
         Bug::DigestNotCompared => Profile::AppsThree,
         Bug::ForwardsOvertake | Bug::DecidedValueDeletedPlainly => Profile::AppsFive,
         Bug::DeleteAnywhere => Profile::AppsHealthy,
@@ -77,7 +77,7 @@ pub fn profile_against(bug: Bug) -> Profile {
 
 /// Bugs that scenarios of this crate or tests of core catch step by step. Random seeds rarely produce the events that
 /// these bugs need.
-pub const BY_SCENARIO: [Bug; 25] = [
+pub const BY_SCENARIO: [Bug; 22] = [
     Bug::TimesShared,
     Bug::HintLeavesNoLines,
     Bug::HintDroppedWhenSent,
@@ -95,9 +95,6 @@ pub const BY_SCENARIO: [Bug; 25] = [
     Bug::OldSessionAccepted,
     Bug::LateForwardsApplied,
     Bug::OnlyFirstOwnerAsked,
-    Bug::BaseNotReported,
-    Bug::BaseNotSpread,
-    Bug::LowerProposalAdopted,
     Bug::CollectedMarkForgotten,
     Bug::MasterDoesNotPropose,
     Bug::OverwriteNotCompared,

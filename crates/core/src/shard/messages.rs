@@ -460,7 +460,7 @@ impl Machines {
             | Body::Repair { op: Some(op), .. } => self.coordinator.member_failed(*op, peer, cx),
             Body::Batch { round, .. } | Body::Attached { round, .. } => {
                 let Some(slot) = message.slot else { return };
-                self.coordinator.proposer().answered((slot, *round), peer, BatchAnswer::Refused, cx)
+                self.coordinator.proposer().send_failed((slot, *round), peer, cx)
             }
             Body::Exchange(Exchange::Rebuild { .. } | Exchange::Supplement { .. }) => {
                 self.rebuilds.peer_lost(peer, cx)

@@ -38,13 +38,15 @@ pub fn begin(
 pub fn complete_replies(epoch: Epoch, now: Now, out: &mut Outbox) {
     for (ticket, bare) in out.fast_replies.drain(..) {
         assert_ne!(bare.acks[0].member, bare.acks[1].member, "an owner counts once");
-        let record = Record::decode(bare.record.clone()).expect("an owner has stored it");
+        let mut record = Record::decode(bare.record.clone()).expect("an owner has stored it");
         let receipt = Receipt { epoch, required: 2, acks: bare.acks.into_iter().collect() };
         let outcome = match bare.kind {
             FastKind::Read(_) | FastKind::Typed => {
                 check_string(bare.clone().into_value().as_deref(), &record, now);
                 let entry = record.plain(now.wall_ms).and_then(Version::entry);
                 assert_eq!(bare.into_entry(), entry, "both paths read the same value");
+                // A server replies with the value that was found, even if it expires meanwhile.
+                record.versions.iter_mut().for_each(|it| it.is_found_alive = true);
                 Outcome::Read(ReadAnswer::new(record, receipt))
             }
             FastKind::Written => Outcome::Written(WriteAnswer {

@@ -169,18 +169,15 @@ fn a_read_does_not_wait_for_the_sync_of_an_unrelated_write() {
     }
 }
 
-/// Rule R81. A hot key has no attached proposals.
+/// Rule R81.
 #[test]
-fn the_accepts_of_a_hot_key_have_deltas() {
+fn the_batches_of_a_busy_key_have_deltas() {
     let mut meter = Meter::new(Setting::Sharded, 1_000, 10);
     meter.send("SETBIT {k} 80000 1");
     meter.world.trace = Trace::new(true);
     (0..3).for_each(|_| _ = meter.calls.send(&mut meter.world, meter.target, "APPEND {k} x"));
     meter.send("APPEND {k} y");
-    let mut accepts = meter.world.trace.take_text();
-    accepts.retain(|line| line.contains("} Accept"));
-    assert!(
-        !accepts.is_empty() && accepts.iter().all(|it| it.contains("is_compressed: true")),
-        "{accepts:?}"
-    );
+    let mut batches = meter.world.trace.take_text();
+    batches.retain(|line| line.contains("writes: ["));
+    assert!(!batches.is_empty() && batches.iter().all(|it| it.contains("deltas: [0]")), "{batches:?}");
 }

@@ -12,7 +12,7 @@ use crate::{
     bug::Bug,
     local::replica::proposals::Acceptor,
     local::replica::proposals::decision,
-    local::replica::proposals::held::{self, drop_batch},
+    local::replica::proposals::held::{self},
     local::replica::proposals::table::Replaced,
     local::replica::{Context, Growth, Leases, RecordUse, key_hash},
     protocol::message::{Batch, BatchAnswer, BatchId, BatchRequest, KeysQuestion, Watermarks, ballot_of},
@@ -110,13 +110,6 @@ pub(crate) fn try_enter(slot: Slot, write: &Write, replaced: Replaced, cx: &mut 
     let may_enter = write.time > meta.fence.max(meta.watermark) && cx.replica.acceptor.inbox.is_idle(slot);
     let entered = if may_enter { decision::enter_write(slot, write, replaced, cx) } else { None };
     entered.inspect(|lsn| cx.replica.acceptor.entered_lsn = *lsn).is_some()
-}
-
-/// Drops a batch of one key, if this owner has entered it. No release is needed: an owner has all of such a batch, or nothing.
-pub(crate) fn drop_entered(slot: Slot, origin: BatchId, cx: &mut Context<'_>) {
-    if held::is_entered(slot, origin, cx) {
-        drop_batch(slot, origin, cx);
-    }
 }
 
 /// Prefetches what this server needs to enter its own write.

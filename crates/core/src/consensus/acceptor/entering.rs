@@ -223,3 +223,10 @@ pub(crate) fn send_own_record(
         cx.send(to, Some(slot), 0, Body::Repair { op: None, key, records });
     }
 }
+
+/// Drops a batch of one key, if this owner has entered it. No release is needed: an owner has all of such a batch, or nothing.
+pub(crate) fn drop_entered(slot: Slot, origin: BatchId, cx: &mut Context<'_>) {
+    if held::is_entered(slot, origin, cx) {
+        drop_batch(slot, origin, cx);
+    }
+}

@@ -51,7 +51,7 @@ impl Waiting {
             &BatchRequest::Decided { origin, is_last } => match entering::decided(slot, origin, cx) {
                 Ok(()) => {
                     if is_last {
-                        super::alone::drop_entered(slot, origin, cx);
+                        entering::drop_entered(slot, origin, cx);
                     }
                     return None;
                 }

@@ -20,7 +20,7 @@ mod slot_check;
 mod votes;
 
 pub(crate) use entering::send_own_record;
-pub(super) use entering::{enter_own, join_all, space_use};
+pub(super) use entering::{drop_entered, enter_own, join_all, space_use};
 pub(super) use inbox::{answer, serve};
 pub(crate) use inbox::{drop_requests, receive, send_answer};
 pub(super) use reports::confirms_own;

@@ -125,7 +125,7 @@ impl FlushReclaimer {
             self.passes.rotate_left(self.passes.len().min(1));
         }
         let Some(pass @ &ReclaimPass { slot, cutoff, .. }) = self.passes.front() else { return };
-        if !is_proposer(slot, cx) || FlushRemovals::is_running(slot, cx) {
+        if !is_proposer(slot, cx) || cx.replica.removals.is_running(slot) {
             self.found.clear();
         } else if !self.found.is_empty() {
             // The keys and the marker must fit into a small batch. A large change would reserve the slot.
@@ -160,7 +160,7 @@ impl FlushReclaimer {
         self.awaiting_removal.retain(|slot, _| slots.contains(slot));
         for slot in slots {
             if is_proposer(slot, cx)
-                && !FlushRemovals::is_running(slot, cx)
+                && !cx.replica.removals.is_running(slot)
                 && self.passes.iter().all(|pass| pass.slot != slot)
                 && let KnownFlushes::Marker(marker) = KnownFlushes::of(slot, cx)
                 && marker.unreclaimed().next().is_some()

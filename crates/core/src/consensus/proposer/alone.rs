@@ -7,8 +7,9 @@ use super::{
     Proposer,
     attach::{SECOND_OWNER_MS, attached_number, may_attach},
     decide::accepted,
-    round::{Attachment, Clients, Job, JobKind, Round, RoundPhase, send},
-    votes::Votes,
+    job::{Clients, Job, JobKind},
+    round::{Attachment, Round, RoundPhase},
+    votes::{Votes, send},
 };
 use crate::{
     base::ids::{Actor, MemberNumber},
@@ -17,10 +18,9 @@ use crate::{
     consensus::acceptor::alone,
     consensus::run::draft::Draft,
     limits::{PAXOS_PATIENCE_MS, SLOTS, SMALL_CHANGE_BYTES},
-    local::replica::fast,
     local::replica::proposals::loaded::SlotVersion,
     local::replica::proposals::table::Replaced,
-    local::replica::{Context, ObservedSlots, RecordUse},
+    local::replica::{Context, ObservedSlots, RecordUse, fast},
     operations::rmw::{RmwOp, RmwRequest, RmwResult},
     operations::{IN_FLIGHT, Operation},
     protocol::message::{Batch, BatchId, BatchRequest, Body, KeysQuestion, OpId, Watermarks},

@@ -6,8 +6,9 @@
 use super::{
     Proposer,
     check::confirms,
-    round::{Attachment, Check, Job, JobKind, Rerun, Round, RoundPhase, send},
-    votes::{Miss, Votes},
+    job::{Job, JobKind},
+    round::{Attachment, Check, Rerun, Round, RoundPhase},
+    votes::{Miss, Votes, send},
 };
 use crate::{
     base::ids::MemberNumber,

@@ -1,6 +1,6 @@
 //! The batches of a busy slot form a *chain*: each one commits the one before, and its decision releases that one (rules R73 and R86).
 
-use super::round::send;
+use super::votes::send;
 use crate::{
     base::ids::Actor,
     consensus::acceptor::{enter_own, replaced_records},

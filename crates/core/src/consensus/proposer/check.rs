@@ -3,7 +3,8 @@
 use super::{
     Proposer,
     ballots::ballot_margin,
-    round::{Check, Job, JobKind, Rerun, Round, RoundPhase},
+    job::{Job, JobKind},
+    round::{Check, Rerun, Round, RoundPhase},
     votes::Miss,
 };
 use crate::{

@@ -4,13 +4,14 @@ use super::{
     Proposer,
     attach::attached_number,
     ballots::prepared_number,
-    round::{Check, Clients, Commit, Job, JobKind, Rerun, Round, RoundPhase, send},
-    votes::{Miss, Votes},
+    job::{Clients, Job, JobKind},
+    round::{Check, Commit, Rerun, Round, RoundPhase},
+    votes::{Miss, Votes, send},
 };
 use crate::{
     base::ids::{Actor, Dot, MemberNumber},
     bug::Bug,
-    consensus::acceptor::{accept, alone, answer, enter_own, space_use},
+    consensus::acceptor::{accept, answer, drop_entered, enter_own, space_use},
     consensus::run::Run,
     limits::{BATCH_COMMIT_TRIES, LARGE_PATIENCE_MS, LATE_VOTE_BYTES, RELEASED_BATCHES},
     local::replica::proposals::decision::may_answer_early,
@@ -338,7 +339,7 @@ impl Proposer<'_> {
             && others.iter().all(|owner| accepted.contains(owner))
             && enter_own(slot, batch, &[], cx);
         if is_done {
-            alone::drop_entered(slot, origin, cx);
+            drop_entered(slot, origin, cx);
             send(&others, (slot, 0), BatchRequest::Decided { origin, is_last: true }, cx);
         }
         is_done

@@ -3,7 +3,7 @@
 //! A shard runs one large change at a time, which bounds their memory. While a change waits or runs, its slot is reserved, and the
 //! deadlines of the slot's requests are extended.
 
-use super::round::send;
+use super::votes::send;
 use crate::{
     base::ids::MemberNumber,
     base::small_map::SmallMap,

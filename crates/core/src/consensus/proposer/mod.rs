@@ -9,7 +9,7 @@
 //! | file | owns |
 //! |---|---|
 //! | `entry`, `queue` | new requests, and those that wait in each slot |
-//! | `round`, `votes`, `ballots` | the phases of a round, the answers to it, and its numbers |
+//! | `job`, `round`, `votes`, `ballots` | the work on a batch; the phases of a round, the answers to it, and its numbers |
 //! | `check` | the check of a run, which is also the prepare |
 //! | `decide` | accept, commit and release |
 //! | `settle` | proposals without a known decision |
@@ -29,6 +29,7 @@ mod checked_reads;
 mod decide;
 mod delay;
 mod entry;
+mod job;
 mod large_turns;
 mod local_reads;
 mod queue;
@@ -61,9 +62,10 @@ use alloc::{
     collections::{BTreeMap, BTreeSet},
     vec::Vec,
 };
+use job::Job;
 use queue::SlotQueue;
-use round::{Check, Commit, Inquiry, Job, Round, RoundId, RoundPhase, SettleStep, send};
-use votes::Votes;
+use round::{Check, Commit, Inquiry, Round, RoundPhase, SettleStep};
+use votes::{RoundId, Votes, send};
 use wake::WakeNotes;
 
 /// The state of the proposer in one shard.
@@ -182,6 +184,14 @@ impl Proposer<'_> {
         }
     }
 
+    /// A link has not taken the request of a round. An owner that never got an attached batch counts as one that has declined it.
+    pub(crate) fn send_failed(&mut self, id: RoundId, to: MemberNumber, cx: &mut Context<'_>) {
+        let is_first_copy =
+            |(round, phase): &(Round, _)| matches!(phase, RoundPhase::Attached(_)) && !round.votes.is_resent;
+        let never_got = self.paxos.lone.is_round(id) || self.paxos.rounds.get(&id).is_some_and(is_first_copy);
+        self.answered(id, to, if never_got { BatchAnswer::DECLINED } else { BatchAnswer::Refused }, cx);
+    }
+
     /// Counts an answer to a slot check, or to the check of reads.
     fn reads_answered(
         &mut self,
@@ -294,7 +304,7 @@ impl Proposer<'_> {
         let Paxos { rounds, lagging, kept, .. } = &mut *self.paxos;
         kept.retain(|(id, _)| rounds.contains_key(id));
         lagging.retain(|&(id, owner), due_ms| {
-            let Some((round, _)) = rounds.get(&id) else { return false };
+            let Some((round, _)) = rounds.get_mut(&id) else { return false };
             if *due_ms <= now_ms {
                 round.votes.ask_again(owner, id, cx);
             }

@@ -6,8 +6,9 @@ use super::{
     Paxos, Proposer,
     chain::Chain,
     delay::CommitDelay,
-    round::{Check, Job, JobKind, Rerun, Round, RoundPhase},
-    votes::{Votes, backoff_end_ms},
+    job::{Job, JobKind},
+    round::{Check, Rerun, Round, RoundPhase},
+    votes::{Votes, backoff_end_ms, spread_backoff_end_ms},
 };
 use crate::{
     base::ids::MemberNumber,
@@ -435,6 +436,9 @@ impl Proposer<'_> {
             return;
         }
         let Paxos { queues, large, .. } = &mut *self.paxos;
+        // Rule R30: the retries of many slots must not keep pushing each other out of the table of promises.
+        let steps =
+            if preempted > 0 { (32 * queues.len() / cx.config.capacity.promises).clamp(4, 64) } else { 4 };
         let queue = queues.entry(slot).or_default();
         queue.failures = failures;
         queue.preempted = preempted;
@@ -446,8 +450,8 @@ impl Proposer<'_> {
         // until the request with that key is alone.
         let (is_stuck, is_alone) = (failures > BATCH_QUICK_TRIES, queue.limit.last <= 1);
         queue.limit.next = if is_stuck && !is_alone { Some(queue.limit.last.div_ceil(2)) } else { None };
-        if rerun == Rerun::AfterBackoff || is_stuck && is_alone {
-            queue.from_ms = backoff_end_ms(failures, cx);
+        if rerun == Rerun::AfterBackoff || is_stuck && is_alone || steps > 4 {
+            queue.from_ms = spread_backoff_end_ms(slot, failures, steps, cx);
         }
         let key_of = |op: &OpId| self.operations.get(*op).map(|it| &it.key);
         let first = queue.waiting.front().and_then(key_of);

@@ -4,8 +4,8 @@
 use super::{
     Proposer,
     check::confirms,
-    round::send,
     slot_checks::{CheckedRead, ReadTerms, SlotChecks},
+    votes::send,
 };
 use crate::{
     base::ids::MemberNumber,

@@ -1,23 +1,15 @@
 //! A *round*: one request to the owners of a slot. Its phase says what the round waits for, and holds the state of that phase alone.
 
-use super::votes::Votes;
+use super::{job::Job, votes::Votes};
 use crate::{
-    base::ids::MemberNumber,
-    consensus::acceptor,
     consensus::run::Run,
     local::replica::Context,
     local::replica::proposals::held::Unsettled,
-    operations::rmw::Results,
-    protocol::message::{Batch, BatchRequest, Body, KeysQuestion, KeysReport, StampedRecord},
-    protocol::request::Level,
+    protocol::message::{Batch, KeysQuestion, KeysReport, StampedRecord},
     protocol::task::Members,
-    records::slot::Slot,
 };
-use alloc::{boxed::Box, sync::Arc, vec::Vec};
+use alloc::{sync::Arc, vec::Vec};
 use bytes::Bytes;
-
-/// The slot of a round, and the number in its messages.
-pub(super) type RoundId = (Slot, u64);
 
 /// What a round waits for.
 #[derive(Debug)]
@@ -116,57 +108,6 @@ pub(super) struct Fetch {
     pub(super) reported: Vec<(Bytes, StampedRecord)>,
 }
 
-/// The requests in a batch that this server has proposed.
-#[derive(Debug)]
-pub(super) struct Clients {
-    pub(super) results: Results,
-    /// See [`Run::writers`].
-    pub(super) writers: Vec<(Bytes, u64)>,
-    /// The owners of the slot in each layout record since the proposal. A release under a record needs majorities of both sets, which
-    /// differ only in Joint.
-    pub(super) owners: Vec<[Members; 2]>,
-    /// The batch was attached or GC has advanced since its check, and no owner is known to hold it.
-    pub(super) is_unchecked: bool,
-}
-
-/// Why this server works on a proposal.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum JobKind {
-    /// It has the first requests of its slot, whose queue waits for it.
-    HeadOfQueue,
-    /// It is released, and the queue has gone on. Slow owners may still ask for it.
-    Released,
-    /// It overtakes an unchecked batch (rule R57).
-    Seal,
-    /// This owner has held it for too long (rule R53).
-    Recovery,
-    /// It is decided, and its successor cannot be settled before the release (rule R73).
-    Predecessor,
-}
-
-/// What the rounds for one batch have in common.
-#[derive(Debug)]
-pub(super) struct Job {
-    pub(super) slot: Slot,
-    pub(super) level: Level,
-    pub(super) kind: JobKind,
-    /// `None` before the proposal, after the answers, and for the batches of other proposers.
-    pub(super) clients: Option<Clients>,
-    pub(super) failures: u8,
-    /// The highest number with which an owner has refused a round.
-    pub(super) preempted: u64,
-}
-
-impl Job {
-    pub(super) fn without_clients(slot: Slot, kind: JobKind) -> Job {
-        Job { slot, level: Level::MAJORITY, kind, clients: None, failures: 0, preempted: 0 }
-    }
-
-    pub(super) fn is_unchecked(&self) -> bool {
-        self.clients.as_ref().is_some_and(|clients| clients.is_unchecked)
-    }
-}
-
 /// A round in progress. Its [`RoundPhase`] is kept beside it, so that each handler gets only the state of its own phase.
 #[derive(Debug)]
 pub(super) struct Round {
@@ -180,22 +121,5 @@ impl Round {
     /// Whether the answers so far meet the level of the job.
     pub(super) fn has_quorum(&self, cx: &Context<'_>) -> bool {
         self.votes.meet(self.job.slot, self.job.level, cx)
-    }
-}
-
-/// Sends a request to owners. This server may be among them; its answer comes as a step.
-pub(super) fn send(
-    to: &[MemberNumber],
-    (slot, round): (Slot, u64),
-    request: BatchRequest,
-    cx: &mut Context<'_>,
-) {
-    let me = cx.config.me;
-    let others: Members = to.iter().copied().filter(|member| *member != me).collect();
-    if !others.is_empty() {
-        cx.send_all(others, Some(slot), 0, Body::Batch { round, request: Box::new(request.clone()) });
-    }
-    if to.contains(&me) {
-        acceptor::receive(me, slot, round, request, cx);
     }
 }

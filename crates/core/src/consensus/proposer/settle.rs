@@ -6,7 +6,8 @@
 use super::{
     Proposer,
     ballots::{ballot_margin, prepared_number},
-    round::{Attachment, Clients, Commit, Fetch, Inquiry, Job, JobKind, Round, RoundPhase, SettleStep},
+    job::{Clients, Job, JobKind},
+    round::{Attachment, Commit, Fetch, Inquiry, Round, RoundPhase, SettleStep},
     votes::{Miss, Votes},
 };
 use crate::{
@@ -17,7 +18,7 @@ use crate::{
     local::replica::Context,
     local::replica::proposals::held::Unsettled,
     local::replica::proposals::loaded::{NotLoaded, load},
-    local::replica::proposals::released,
+    local::replica::proposals::released::NOBODY,
     local::replica::proposals::settlers::Settlers,
     protocol::message::{
         Batch, BatchAnswer, BatchFate, BatchId, BatchRequest, KeysQuestion, KeysReport, Purpose,
@@ -71,7 +72,7 @@ impl Proposer<'_> {
             };
             other == origin
         };
-        if self.select_in(slot, is_about).is_empty() && released::is_to_settle(slot, &subject, cx) {
+        if self.select_in(slot, is_about).is_empty() && is_to_settle(slot, &subject, cx) {
             self.settle(Job::without_clients(slot, JobKind::Recovery), subject, cx);
         }
     }
@@ -268,7 +269,7 @@ impl Proposer<'_> {
                 _ => self.fetch(job, fetch, cx),
             };
         }
-        if released::yields_to(&subject, latest.dot, cx) {
+        if yields_to(&subject, latest.dot, cx) {
             return self.end_job(job, cx);
         }
         let batch = &subject.0;
@@ -366,7 +367,14 @@ impl Proposer<'_> {
     /// Drops an overtaken proposal. Another owner may still hold it, so its proposer goes on until it knows the outcome.
     fn dropped(&mut self, job: Job, subject: Unsettled, cx: &mut Context<'_>) {
         subject.drop_held(job.slot, cx);
-        if self.has_clients(&job) { self.settle_later(job, subject, cx) } else { self.end_job(job, cx) }
+        if !self.has_clients(&job) {
+            return self.end_job(job, cx);
+        }
+        // The outcome may depend on a proposal that this owner holds, such as its own seal. That must not wait for its turn.
+        if let Some(other) = Unsettled::of_key(job.slot, &subject.0.writes[0].key, cx) {
+            self.settle_held(job.slot, other, cx);
+        }
+        self.settle_later(job, subject, cx)
     }
 }
 
@@ -439,4 +447,27 @@ fn renumbered(batch: &Batch, number: u64, earliest: Hlc, watermark: Hlc, cx: &Co
     };
     let (origin, reads) = (batch.origin, batch.reads.clone());
     Batch { origin, predecessor: None, watermark, reads, writes: batch.writes.iter().map(again).collect() }
+}
+
+/// For a proposal that an earlier release has stored: whether another owner's with this dot has other content, and takes precedence.
+fn yields_to(subject: &Unsettled, latest: Dot, cx: &Context<'_>) -> bool {
+    subject.0.origin.proposer == NOBODY
+        && latest > subject.0.dot()
+        && !cx.config.bug.is(Bug::LowerProposalAdopted)
+}
+
+/// Whether a proposal may be settled now. One of an earlier release that a delete has beaten is dropped instead, if other owners may have collected that delete:
+/// those releases kept only the holder from collecting it.
+fn is_to_settle(slot: Slot, subject: &Unsettled, cx: &mut Context<'_>) -> bool {
+    let write = &subject.0.writes[0];
+    if subject.0.origin.proposer != NOBODY {
+        return true;
+    }
+    let Ok(own) = load(slot, &write.key, cx) else { return false };
+    let is_void =
+        own.record.mark > Some(write.rank()) && is_collectable(&own.record, cx.watermarks(slot).watermark);
+    if is_void {
+        subject.drop_held(slot, cx);
+    }
+    !is_void
 }

@@ -1,6 +1,6 @@
 //! One other owner confirms the proposer's whole copy of a slot, for all reads that have run on this copy (rule R114).
 
-use super::round::send;
+use super::votes::send;
 use crate::{
     base::ids::MemberNumber,
     bug::Bug,

@@ -3,20 +3,25 @@
 //! Silence does not end a round. Its request is repeated under the same number, so the answer of a slow owner still counts. A new round
 //! would give that owner the same work again, and would be just as late.
 
-use super::round::{Job, RoundId, send};
+use super::job::Job;
 use crate::{
     base::ids::MemberNumber,
     base::random::Random,
     bug::Bug,
+    consensus::acceptor,
     limits::{BATCH_REPEATS, BATCH_ROUND_MS, PAXOS_BACKOFF_MS, PAXOS_PATIENCE_MS},
     local::replica::Context,
     operations::roles::voters,
+    protocol::message::Body,
     protocol::message::{BatchAnswer, BatchRequest},
     protocol::request::Level,
     protocol::task::Members,
     records::slot::Slot,
 };
 use alloc::boxed::Box;
+
+/// The slot of a round, and the number in its messages.
+pub(super) type RoundId = (Slot, u64);
 
 /// The answers to a round.
 #[derive(Debug)]
@@ -29,6 +34,8 @@ pub(super) struct Votes {
     pub(super) began_ms: u64,
     /// How long a busy owner may work on the request, in milliseconds.
     work_ms: u64,
+    /// Some owner has been sent the request more than once.
+    pub(super) is_resent: bool,
     state: VotesState,
 }
 
@@ -129,6 +136,7 @@ impl Votes {
             until_ms,
             began_ms: cx.now.mono_ms,
             work_ms: 0,
+            is_resent: false,
             state: VotesState::Pause,
         }
     }
@@ -191,18 +199,19 @@ impl Votes {
             }
             _ => return false,
         };
-        self.outstanding.iter().for_each(|owner| self.ask_again(*owner, (job.slot, number), cx));
+        self.outstanding.clone().into_iter().for_each(|owner| self.ask_again(owner, (job.slot, number), cx));
         self.wait(job.failures.saturating_add(repeats), cx);
         true
     }
 
     /// Sends the request again to another owner, unless it has answered.
-    pub(super) fn ask_again(&self, owner: MemberNumber, round: RoundId, cx: &mut Context<'_>) {
+    pub(super) fn ask_again(&mut self, owner: MemberNumber, round: RoundId, cx: &mut Context<'_>) {
         if let VotesState::Asking { request, .. } = &self.state
             && owner != cx.config.me
             && self.outstanding.contains(&owner)
         {
             send(&[owner], round, request.clone(), cx);
+            self.is_resent = true;
         }
     }
 
@@ -289,6 +298,31 @@ fn trip_ms(members: &[MemberNumber], cx: &Context<'_>) -> u64 {
 
 /// When a back-off that begins now ends, in monotonic milliseconds.
 pub(super) fn backoff_end_ms(failures: u8, cx: &Context<'_>) -> u64 {
-    let seed = u64::from(cx.config.me.0) << 48 ^ cx.now.mono_ms << 8 ^ u64::from(failures);
-    cx.now.mono_ms + PAXOS_BACKOFF_MS * (1 + Random::new(seed).below(4) as u64)
+    spread_backoff_end_ms(Slot::FIRST, failures, 4, cx)
+}
+
+/// The same for a back-off of up to so many steps, which differs between slots.
+pub(super) fn spread_backoff_end_ms(slot: Slot, failures: u8, steps: usize, cx: &Context<'_>) -> u64 {
+    let seed = u64::from(cx.config.me.0) << 48
+        ^ u64::from(slot.number()) << 32
+        ^ cx.now.mono_ms << 8
+        ^ u64::from(failures);
+    cx.now.mono_ms + PAXOS_BACKOFF_MS * (1 + Random::new(seed).below(steps) as u64)
+}
+
+/// Sends a request to owners. This server may be among them; its answer comes as a step.
+pub(super) fn send(
+    to: &[MemberNumber],
+    (slot, round): (Slot, u64),
+    request: BatchRequest,
+    cx: &mut Context<'_>,
+) {
+    let me = cx.config.me;
+    let others: Members = to.iter().copied().filter(|member| *member != me).collect();
+    if !others.is_empty() {
+        cx.send_all(others, Some(slot), 0, Body::Batch { round, request: Box::new(request.clone()) });
+    }
+    if to.contains(&me) {
+        acceptor::receive(me, slot, round, request, cx);
+    }
 }

@@ -1,6 +1,6 @@
 //! Reads pages for a peer under the [audit](crate::local::audit) of their transfer, and reports mismatches.
 
-use super::{Context, FlushRemovals};
+use super::Context;
 use crate::{
     base::ids::MemberNumber,
     local::audit::{AuditFailure, HashedItem, Transfer, TransferKind, TransferRole},
@@ -29,7 +29,7 @@ impl Transfer {
         names: &[u64],
         cx: &mut Context<'_>,
     ) -> Result<Option<Bytes>, AuditFailure> {
-        if FlushRemovals::is_running(self.slot, cx) {
+        if cx.replica.removals.is_running(self.slot) {
             return Err(AuditFailure::Inconclusive);
         }
         if after.as_ref().is_some_and(|after| cx.replica.audits.resume(self, after)) {

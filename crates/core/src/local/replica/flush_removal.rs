@@ -66,8 +66,8 @@ impl FlushRemovals {
     }
 
     /// While a removal runs, the slot's sums must not be compared with those of other owners.
-    pub(crate) fn is_running(slot: Slot, cx: &Context<'_>) -> bool {
-        cx.replica.removals.phase(slot).is_some()
+    pub(crate) fn is_running(&self, slot: Slot) -> bool {
+        self.phase(slot).is_some()
     }
 
     /// Whether a removal will begin as soon as the GC watermark has passed the flush. All owners have about the same counters.

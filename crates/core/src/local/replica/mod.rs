@@ -118,7 +118,7 @@ pub(crate) struct Replica {
     pub(crate) uses: uses::UseTracker,
     intents: NotedIntents,
     flushes: FlushMarkers,
-    removals: FlushRemovals,
+    pub(crate) removals: FlushRemovals,
     names: NameIndexes,
     observed_slots: ObservedSlots,
     /// The expired keys that this shard has counted, and not reported yet.

@@ -9,8 +9,6 @@ use crate::{
     limits::RECORD_BYTES,
     local::replica::DecisionWaiters,
     local::replica::Trees,
-    local::replica::proposals::Acceptor,
-    local::replica::quota::Quotas,
     protocol::{outbox::Event, request::Rejected},
     records::storage::{LoadError, Mutation, Probe, Similarity},
     records::version::{Record, SlotMeta},
@@ -139,9 +137,9 @@ impl Context<'_> {
         };
         if let Ok(lsn) = lsn {
             NameIndexes::record_changed(slot, key, || Cow::Borrowed(new), self);
-            Acceptor::record_changed(slot, key, new, lsn, self);
+            self.record_changed(slot, key, new, lsn);
             if !new.versions.is_empty() {
-                Quotas::value_stored(slot, key, &encoded, self);
+                self.value_stored(slot, key, &encoded);
             }
             if let Some(source) = self.replica.intents.record_changed(slot, key, new, self.now.mono_ms) {
                 DecisionWaiters::resume(&(slot, source), self);

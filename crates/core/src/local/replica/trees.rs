@@ -8,7 +8,7 @@
 //! A recount is exact although writes continue. It adds up the pages, each a snapshot from when it was requested, and all later changes to
 //! their keys. Other modules answer the requests of other owners.
 
-use super::{Context, FlushRemovals, scrub_pace::ScrubPace, size};
+use super::{Context, scrub_pace::ScrubPace, size};
 use crate::{
     bug::Bug,
     limits::{
@@ -413,7 +413,7 @@ impl Trees {
             && cx.store.live(slot) == live
             && cx.range_sums(slot) == count.ranges.as_ref()
             && *cx.store.hidden(slot) == count.hidden;
-        let is_stale = FlushRemovals::is_running(slot, cx);
+        let is_stale = cx.replica.removals.is_running(slot);
         if right && !is_stale || !cx.admits_cleanup() {
             return;
         }

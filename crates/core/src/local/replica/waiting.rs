@@ -10,7 +10,6 @@ use crate::{
     bug::Bug,
     limits::{BACKGROUND_LOOKUPS, DEFAULT_TIMEOUT_MS},
     local::config::Durability,
-    local::replica::proposals::Acceptor,
     protocol::message::{BatchAnswer, Body, OpId, ReadVerdict, RepairVerdict, WriteVerdict},
     protocol::task::{BufferTask, HintTask, Step, Task, Waiter},
     records::slot::Slot,
@@ -215,7 +214,7 @@ impl DecisionWaiters {
     /// Whether a read must wait, because a write of the key may be decided but missing from this server's record.
     #[inline]
     pub(crate) fn must_wait(slot: Slot, key: &[u8], strict: bool, cx: &Context<'_>) -> bool {
-        Acceptor::may_be_decided(slot, key, strict, cx) && !cx.config.bug.is(Bug::DecisionsNotAwaited)
+        cx.may_be_decided(slot, key, strict) && !cx.config.bug.is(Bug::DecisionsNotAwaited)
     }
 
     /// Parks a read until the decision is known. Returns the task if too many reads wait already.
@@ -257,7 +256,7 @@ impl DecisionWaiters {
         let (all, now_ms) = (core::mem::take(&mut cx.replica.awaited), cx.now.mono_ms);
         for (at, reads) in all.reads {
             for read in reads.into_iter().filter(|read| !read.task.is_late(now_ms)) {
-                if Acceptor::may_be_decided(at.0, &at.1, read.strict, cx) {
+                if cx.may_be_decided(at.0, &at.1, read.strict) {
                     cx.replica.awaited.count += 1;
                     cx.replica.awaited.reads.entry(at.clone()).or_default().push(read);
                 } else {

@@ -13,8 +13,8 @@ use crate::{
         EXCHANGE_WAIT_MS, ROUND_WATCHED, SCRUB_BYTES, SCRUB_RECORDS,
     },
     local::audit::{HashedItem, Transfer, TransferKind},
+    local::replica::Context,
     local::replica::transfers,
-    local::replica::{Context, FlushRemovals},
     protocol::message::{Body, Exchange, ListEnd, Stamp, Watermarks},
     protocol::task::{ExchangeTask, Task},
     records::storage::{JobId, Page, PageKind, PageLimit},
@@ -112,7 +112,7 @@ impl KeyListing {
 
 /// `None` if the root says nothing. A new owner that catches up must not mistake an incomplete copy for an empty one.
 fn comparable_root(slot: Slot, cx: &Context<'_>) -> Option<u128> {
-    let is_known = !cx.withholds(slot) && cx.has_sums(slot) && !FlushRemovals::is_running(slot, cx);
+    let is_known = !cx.withholds(slot) && cx.has_sums(slot) && !cx.replica.removals.is_running(slot);
     (is_known && !cx.acceptor().may_lack_earlier_decision(slot)).then(|| cx.root(slot))
 }
 
@@ -254,7 +254,7 @@ impl Responder {
             | Exchange::Keys { .. }
             | Exchange::Ranges { .. }
             | Exchange::RangeKeys { .. }
-                if FlushRemovals::is_running(slot, cx) =>
+                if cx.replica.removals.is_running(slot) =>
             {
                 self.reply(requester, Exchange::Incomplete { session }, cx);
             }

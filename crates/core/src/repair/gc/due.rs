@@ -6,10 +6,7 @@ use crate::{
     bug::Bug,
     limits::{GC_TICK_SLOTS, ROUND_MARGIN_MS, ROUND_SILENCE_MS, ROUNDS},
     local::replica::places,
-    local::{
-        hints::Hints,
-        replica::{Context, FlushRemovals},
-    },
+    local::{hints::Hints, replica::Context},
     records::{slot::Slot, storage::Refusal, tree},
     time::hlc::Hlc,
 };
@@ -33,7 +30,7 @@ impl GarbageCollector {
     }
 
     fn check_slot(&mut self, slot: Slot, hints: &mut Hints, cx: &mut Context<'_>) {
-        if cx.storage().leaves_total(slot).is_some() || FlushRemovals::is_running(slot, cx) {
+        if cx.storage().leaves_total(slot).is_some() || cx.replica.removals.is_running(slot) {
             return;
         }
         // The wall clock, not the hybrid clock: the hybrid clock stays ahead when all wall clocks are set back, so live

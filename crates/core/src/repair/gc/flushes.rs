@@ -24,7 +24,7 @@ impl GarbageCollector {
             self.sweep_whole(slot, cx);
         }
         for slot in Vec::from_iter(FlushMarkers::unreclaimed(cx)) {
-            if cx.holds(slot) && cx.is_complete(slot) && !FlushRemovals::is_running(slot, cx) {
+            if cx.holds(slot) && cx.is_complete(slot) && !cx.replica.removals.is_running(slot) {
                 self.check_flush(slot, hints, cx);
             }
         }

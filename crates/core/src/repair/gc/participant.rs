@@ -12,8 +12,8 @@ use crate::{
     base::ids::MemberNumber,
     bug::Bug,
     limits::{ROUND_PARTICIPATIONS, ROUND_RENEW_MS, ROUND_TIMEOUT_MS},
+    local::replica::Context,
     local::replica::proposals::Acceptor,
-    local::replica::{Context, FlushRemovals},
     protocol::message::{RoundStep, Watermarks},
     protocol::task::{FetchOutcome, Waiter},
     records::slot::Slot,
@@ -89,7 +89,7 @@ impl GarbageCollector {
             && incarnation == cx.actor().incarnation
             && !cx.incarnations.is_changing()
             && cx.admits_cleanup()
-            && !FlushRemovals::is_running(slot, cx)
+            && !cx.replica.removals.is_running(slot)
     }
 
     pub(super) fn pull_asked(

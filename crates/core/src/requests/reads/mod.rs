@@ -12,14 +12,14 @@ use crate::{
     bug::Bug,
     limits::READS_AGAIN,
     local::replica::{Context, Current, KnownFlushes, NotedIntents, RecordUse},
-    operations::roles::{healthy_stand_ins, reaches_owners},
+    operations::roles::healthy_stand_ins,
     operations::stand_in::StandIns,
     operations::{
         IN_FLIGHT, Operation, OperationKind, Origin, ReadOp, ReplicaRead, deadline_ms, remaining_ms, take,
     },
     operations::{Operations, enough},
     protocol::message::{Body, OpId, ReadVerdict, RepairVerdict, StampedRecord, Watermarks},
-    protocol::request::{Ack, Level, Need, Outcome, ReadAnswer, Rejected, Request},
+    protocol::request::{Ack, Need, Outcome, ReadAnswer, Rejected, Request},
     protocol::task::{HintTask, Members, Task, Waiter},
     records::slot::Slot,
     records::storage::SpaceUse,
@@ -564,32 +564,6 @@ impl QuorumReads<'_> {
             }
             RepairVerdict::Refused => self.read_failed(op, from, cx),
         }
-    }
-}
-
-impl ReadOp {
-    fn has_answer(&self, member: MemberNumber) -> bool {
-        self.answers.iter().any(|answer| answer.member == member)
-    }
-
-    /// Whether a stand-in has answered.
-    pub(super) fn has_stand_in(&self) -> bool {
-        self.answers.iter().any(|answer| answer.stamp.is_none())
-    }
-
-    /// The members whose answers count towards the level.
-    #[inline]
-    fn counted<'a>(
-        &'a self,
-        slot: Slot,
-        level: Level,
-        cx: &Context<'_>,
-    ) -> impl Iterator<Item = MemberNumber> + Clone + use<'a> {
-        let all_count = self.lacked_owners || !self.has_stand_in() || !reaches_owners(slot, level, cx);
-        self.answers
-            .iter()
-            .filter(move |answer| all_count || answer.stamp.is_some())
-            .map(|answer| answer.member)
     }
 }
 

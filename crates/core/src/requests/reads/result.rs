@@ -1,8 +1,13 @@
 //! Makes the result of a read from the answers of its replicas.
 
 use crate::{
+    base::ids::MemberNumber,
+    local::replica::Context,
+    operations::roles::reaches_owners,
     operations::{IN_FLIGHT, Operation, OperationKind, ReadOp, ReplicaRead},
+    protocol::request::Level,
     protocol::request::{Ack, Outcome, ReadAnswer},
+    records::slot::Slot,
     records::tree,
     records::version::Record,
     time::hlc::Hlc,
@@ -49,4 +54,30 @@ pub(crate) fn outcome(operation: &Operation, record: Record) -> Outcome {
         receipt: operation.receipt(read.answers.iter().map(ack).collect()),
         may_be_flushed,
     })
+}
+
+impl ReadOp {
+    pub(super) fn has_answer(&self, member: MemberNumber) -> bool {
+        self.answers.iter().any(|answer| answer.member == member)
+    }
+
+    /// Whether a stand-in has answered.
+    pub(crate) fn has_stand_in(&self) -> bool {
+        self.answers.iter().any(|answer| answer.stamp.is_none())
+    }
+
+    /// The members whose answers count towards the level.
+    #[inline]
+    pub(super) fn counted<'a>(
+        &'a self,
+        slot: Slot,
+        level: Level,
+        cx: &Context<'_>,
+    ) -> impl Iterator<Item = MemberNumber> + Clone + use<'a> {
+        let all_count = self.lacked_owners || !self.has_stand_in() || !reaches_owners(slot, level, cx);
+        self.answers
+            .iter()
+            .filter(move |answer| all_count || answer.stamp.is_some())
+            .map(|answer| answer.member)
+    }
 }

@@ -81,8 +81,8 @@ fn a_change_outlasts_a_new_layout() {
     let ticket = begin(&mut cluster, first, change("+1"));
     assert_eq!(
         settle_without(&mut cluster, is_acceptance).len(),
-        2,
-        "all have accepted it, and the votes get lost"
+        4,
+        "all have checked and accepted it, and the votes get lost"
     );
     (1..=3).for_each(|server| cluster.install(server, layout(2, &[1, 2, 3], 3)));
     assert_eq!(end(&mut cluster, ticket), "1");

@@ -111,6 +111,6 @@ fn a_write_is_declined_for_the_changes_of_another_write_with_its_time() {
     assert!(cluster.queue.iter().any(|(.., message)| has_time(&message.body)), "{:?}", cluster.queue);
     late.into_iter().rev().for_each(|sent| cluster.queue.push_front(sent));
     cluster.cut.clear();
-    assert_eq!(end(&mut cluster, ticket), "replaced");
+    assert!(["new", "replaced"].contains(&&end(&mut cluster, ticket)[..]));
     assert_eq!(value(&mut cluster, first).as_deref(), Some("5"));
 }

@@ -8,7 +8,6 @@ use crate::{
     base::ids::Lsn,
     limits::{EARLY_OWNERS, RECORD_BYTES},
     local::replica::Trees,
-    local::replica::quota::Quotas,
     local::replica::record::SCRATCH_BYTES,
     local::replica::{Context, NameIndexes, SlowReason, size},
     protocol::request::Level,
@@ -133,7 +132,7 @@ pub(crate) fn enter_write(
             None => cx.store.apply_decided(slot, &[put]),
         });
         if write.has_value() {
-            Quotas::value_stored(slot, key, &record, cx);
+            cx.value_stored(slot, key, &record);
         }
     }
     // A large buffer may still contain the deleted value.

@@ -409,6 +409,12 @@ impl Unsettled {
         Some(Unsettled(Arc::clone(&held.batch)))
     }
 
+    /// The proposal that this owner holds for a key.
+    pub(crate) fn of_key(slot: Slot, key: &[u8], cx: &Context<'_>) -> Option<Unsettled> {
+        let held = cx.replica.acceptor.held.batches.get(&(slot, batch_of(slot, key, cx)?))?;
+        Some(Unsettled(Arc::clone(&held.batch)))
+    }
+
     /// The batch that a majority must enter before this owner settles the proposal (rule R73). It may be the proposal itself.
     pub(crate) fn unreleased_predecessor(&self, slot: Slot, cx: &mut Context<'_>) -> Option<Arc<Batch>> {
         let first = Arc::clone(cx.replica.acceptor.held.first_of_pair(slot, self.0.origin)?);

@@ -15,6 +15,32 @@ use crate::{
 use bytes::Bytes;
 
 impl Context<'_> {
+    /// Whether a read-modify-write of this key may have been acknowledged although this server's record lacks it (rule R36). For sloppy reads, a proposal counts only until a majority would have decided the
+    /// key again.
+    #[inline]
+    pub(crate) fn may_be_decided(&self, slot: Slot, key: &[u8], strict: bool) -> bool {
+        let acceptor = &self.replica.acceptor;
+        let recent = |since_ms: u64| strict || self.now.mono_ms < since_ms + SETTLE_MS;
+        let Some(unread) = &acceptor.unread else { return self.storage().live(slot.hints()) > 0 };
+        let is_open = acceptor.proposals.get(slot, key).is_some_and(|it| {
+            let is_awaited = || recent(it.accepted_ms) || is_decided_soon(slot, it, self);
+            !it.is_learned && !self.config.bug.is(Bug::BatchNotAwaited) && is_awaited()
+        });
+        is_open || !unread.is_empty() && unread.contains(&slot) && recent(acceptor.began_ms)
+    }
+
+    /// The record of a key has changed, so its proposal must be joined with it.
+    #[inline]
+    pub(crate) fn record_changed(&mut self, slot: Slot, key: &[u8], record: &Record, lsn: Lsn) {
+        let Some(accepted) = self.replica.acceptor.proposals.get_mut(slot, key) else { return };
+        if !self.config.bug.is(Bug::CommitOverChangedRecord) {
+            accepted.replaces = None;
+        }
+        // A repair may have brought a write of a held batch.
+        self.replica.acceptor.entered_lsn = lsn;
+        held::record_changed(slot, key, record, self);
+    }
+
     /// What this owner has promised and accepted.
     #[inline(always)]
     pub(crate) fn acceptor(&self) -> &Acceptor {
@@ -58,18 +84,6 @@ impl Acceptor {
         })
     }
 
-    /// The record of a key has changed, so its proposal must be joined with it.
-    #[inline]
-    pub(crate) fn record_changed(slot: Slot, key: &[u8], record: &Record, lsn: Lsn, cx: &mut Context<'_>) {
-        let Some(accepted) = cx.replica.acceptor.proposals.get_mut(slot, key) else { return };
-        if !cx.config.bug.is(Bug::CommitOverChangedRecord) {
-            accepted.replaces = None;
-        }
-        // A repair may have brought a write of a held batch.
-        cx.replica.acceptor.entered_lsn = lsn;
-        held::record_changed(slot, key, record, cx);
-    }
-
     /// The decision has reached the key's record: resumes the reads that wait for it.
     #[inline]
     pub(crate) fn resume_reads(slot: Slot, key: &[u8], cx: &mut Context<'_>) {
@@ -77,20 +91,6 @@ impl Acceptor {
             let key = cx.replica.copies.of(key);
             DecisionWaiters::resume(&(slot, key), cx);
         }
-    }
-
-    /// Whether a read-modify-write of this key may have been acknowledged although this server's record lacks it (rule R36). For sloppy reads, a proposal counts only until a majority would have decided the
-    /// key again.
-    #[inline]
-    pub(crate) fn may_be_decided(slot: Slot, key: &[u8], strict: bool, cx: &Context<'_>) -> bool {
-        let acceptor = &cx.replica.acceptor;
-        let recent = |since_ms: u64| strict || cx.now.mono_ms < since_ms + SETTLE_MS;
-        let Some(unread) = &acceptor.unread else { return cx.storage().live(slot.hints()) > 0 };
-        let is_open = acceptor.proposals.get(slot, key).is_some_and(|it| {
-            let is_awaited = || recent(it.accepted_ms) || is_decided_soon(slot, it, cx);
-            !it.is_learned && !cx.config.bug.is(Bug::BatchNotAwaited) && is_awaited()
-        });
-        is_open || !unread.is_empty() && unread.contains(&slot) && recent(acceptor.began_ms)
     }
 
     /// Whether a strict read must not count on this mark, because an open proposal may tie with it (rule R45).

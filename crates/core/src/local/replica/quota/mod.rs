@@ -132,6 +132,14 @@ impl Quotas {
 }
 
 impl Context<'_> {
+    /// A record with a value was stored. [`Quotas::resized`] sees the deletes.
+    #[inline(always)]
+    pub(super) fn value_stored(&mut self, slot: Slot, key: &[u8], record: &[u8]) {
+        if !self.replica.quotas.victims.is_empty() {
+            Quotas::rank_again(slot, key, record, self);
+        }
+    }
+
     #[inline]
     pub(crate) fn quotas(&self) -> &Quotas {
         &self.replica.quotas
@@ -144,14 +152,6 @@ impl Quotas {
         cx.replica.quotas.victims.retain(|_, it| it.tick(cx.now));
         cx.replica.quotas.polls.retain(|_, it| !it.is_over(cx.now.mono_ms));
         uses::tick(cx);
-    }
-
-    /// A record with a value was stored. [`Quotas::resized`] sees the deletes.
-    #[inline(always)]
-    pub(super) fn value_stored(slot: Slot, key: &[u8], record: &[u8], cx: &mut Context<'_>) {
-        if !cx.replica.quotas.victims.is_empty() {
-            Quotas::rank_again(slot, key, record, cx);
-        }
     }
 
     #[inline(never)]
