@@ -200,12 +200,10 @@ fn the_seeds_of_the_default_levels_find_an_expired_key_that_returns() {
     catch_by_checker(Bug::ExpiryUndecided, "linearizable");
 }
 
-/// The other two need rarer events, and have scenes in `core/tests/coordinator/offers`.
 #[test]
 #[ignore = "long: runs seeds until one finds each bug"]
 fn seeds_find_the_mistakes_of_offers() {
-    let is_rare = |bug: &Bug| matches!(bug, Bug::OfferStoredAtDeadline | Bug::OfferIgnoresProposal);
-    for bug in Bug::OF_OFFERS.into_iter().filter(|bug| !is_rare(bug)) {
+    for bug in Bug::OF_OFFERS {
         let found = catch(bug, 1).unwrap_or_else(|| panic!("{bug:?}: no seed finds it")).report;
         assert!(
             ["linearizable", "pipeline"].contains(&found.violations[0].checker),

@@ -430,9 +430,9 @@ fn with_five_owners_nothing_is_attached() {
     assert_eq!([Bug::None, Bug::AttachedWithFiveOwners].map(value_with_five_owners), ["1", "10"]);
 }
 
-/// The second owner has dropped an answered batch, which the third still holds. The proposer attaches the next batch over a record that
-/// is not on its disk, and loses that record. Only the second owner has accepted the next batch.
-fn base_at_second_owner_only(bug: Bug) -> (Scene, [u32; 3]) {
+/// The second owner has dropped an answered batch, which the third still holds. The proposer loses its record, which is not on its disk.
+/// `has_next`: before that it has attached the next batch, which only the second owner has accepted.
+fn base_at_second_owner_only(bug: Bug, has_next: bool) -> (Scene, [u32; 3]) {
     let (mut scene, [a, b, c]) = Scene::three(bug);
     scene.warm_up();
     let disk = scene.cluster.servers[a as usize - 1].store.clone();
@@ -441,17 +441,19 @@ fn base_at_second_owner_only(bug: Bug) -> (Scene, [u32; 3]) {
     let commits = settle_without(&mut scene.cluster, is_commit);
     assert_eq!(rmw_reply(&scene.cluster, ticket), "1");
     scene.deliver_to(b, &commits);
-    scene.first("+1");
-    let attached = scene.cluster.hold(is_attached);
-    scene.cluster.cut = vec![(b, a)];
-    scene.deliver_to(b, &attached);
-    scene.cluster.cut.clear();
+    if has_next {
+        scene.first("+1");
+        let attached = scene.cluster.hold(is_attached);
+        scene.cluster.cut = vec![(b, a)];
+        scene.deliver_to(b, &attached);
+        scene.cluster.cut.clear();
+    }
     scene.cluster.stop(a);
     scene.cluster.servers[a as usize - 1].store = disk;
     scene.start_again(a);
     scene.cluster.tick_alone(a);
     scene.cluster.settle_with_disks();
-    assert_eq!([a, b, c].map(|at| scene.proposals(at)), [0, 1, 1]);
+    assert_eq!([a, b, c].map(|at| scene.proposals(at)), [0, usize::from(has_next), 1]);
     (scene, [a, b, c])
 }
 
@@ -463,7 +465,7 @@ fn has_value(scene: &Scene, at: u32) -> bool {
 #[test]
 fn an_owner_that_drops_an_answered_batch_has_its_write() {
     let keeps = |bug| {
-        let (mut scene, [a, b, c]) = base_at_second_owner_only(bug);
+        let (mut scene, [a, b, c]) = base_at_second_owner_only(bug, true);
         scene.cluster.cut = vec![(c, a)];
         let fetches = loop {
             scene.cluster.tick_alone(c);
@@ -482,7 +484,7 @@ fn an_owner_that_drops_an_answered_batch_has_its_write() {
 #[test]
 fn a_batch_of_one_key_is_proposed_again_only_to_owners_with_its_base() {
     let state = |bug| {
-        let (mut scene, [a, b, c]) = base_at_second_owner_only(bug);
+        let (mut scene, [a, b, c]) = base_at_second_owner_only(bug, true);
         scene.cluster.cut = vec![(b, c)];
         scene.cluster.lost = Some(|_, body| is_commit(body));
         for _ in 0..500 {
@@ -492,4 +494,20 @@ fn a_batch_of_one_key_is_proposed_again_only_to_owners_with_its_base() {
         (scene.proposals(a), has_value(&scene, a))
     };
     assert_eq!([Bug::None, Bug::BaseNotSpread].map(state), [(1, true), (1, false)]);
+}
+
+#[test]
+fn a_promise_with_an_earlier_decision_does_not_count() {
+    let state = |bug| {
+        let (mut scene, [a, b, c]) = base_at_second_owner_only(bug, false);
+        scene.cluster.cut = vec![(b, c)];
+        scene.cluster.lost = Some(|_, body| is_commit(body) || name(body) == "Repair");
+        scene.second("+1");
+        for _ in 0..20 {
+            scene.cluster.tick_alone(b);
+            scene.cluster.settle_with_disks();
+        }
+        (scene.proposals(a), has_value(&scene, a))
+    };
+    assert_eq!([Bug::None, Bug::OtherDecisionTolerated].map(state), [(0, false), (1, false)]);
 }

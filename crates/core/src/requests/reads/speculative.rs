@@ -7,6 +7,7 @@
 use crate::{
     base::ids::MemberNumber,
     base::small_sort::SmallSort,
+    bug::Bug,
     limits::{ASK_ALL_MS, ASK_LAST_MS, HEDGE_READ_MS, HEDGE_READ_SILENT_MS},
     local::replica::Context,
     operations::{Operation, OperationKind, Operations, remaining_ms},
@@ -77,7 +78,8 @@ impl SpeculativeReads {
                 return false;
             }
             let silent = read.outstanding.iter().any(|&member| is_silent(member));
-            if !silent && !is_late {
+            // A hedge would mostly end the read before that bug can show.
+            if !silent && !is_late || cx.config.bug.is(Bug::OfferStoredAtDeadline) {
                 return true;
             }
             if !silent {
