@@ -40,9 +40,8 @@ impl Driver {
     #[inline(always)]
     pub(crate) fn prefetch_borrowed(&mut self, message: &MessageRef<'_>) {
         let (engine, slot) = (&mut self.store.engine, message.slot);
-        match message.body {
-            BodyRef::Attached { .. } => engine.expect_proposal(slot),
-            _ => {}
+        if let BodyRef::Attached { .. } = message.body {
+            engine.expect_proposal(slot);
         }
         if let Some((key, changes)) = message.looks_up() {
             engine.expect(slot, key, changes);

@@ -57,7 +57,7 @@ pub(crate) struct KeyState {
     /// What the last overwrite has stored.
     pub(crate) plain_value: Option<Entry>,
     pub(crate) retries: Option<Arc<Retries>>,
-    /// See [`Changed::writer`]. 0 if several connections have written the key.
+    /// See [`Changed::writer`](crate::changes::change::Changed::writer). 0 if several connections have written the key.
     pub(crate) writer: u64,
 }
 

@@ -90,7 +90,7 @@ pub(crate) struct Trees {
     counted: u64,
     /// Counted slots whose sums were wrong.
     repaired: u64,
-    /// Records changed since the last call of [`Context::take_changes`].
+    /// Records changed since the last call of [`Trees::take_changes`].
     changes: u64,
 }
 

@@ -68,8 +68,13 @@ pub struct Clients {
 impl Clients {
     pub fn new(plan: RunPlan) -> Clients {
         // With a workload, servers apply real commands. It has no clients of its own.
-        let apps =
-            Some(Workload { shares_slots: false, races: false, health: Health::Faults, weights: [0; WORKS] });
+        let apps = Some(Workload {
+            shares_slots: false,
+            races: false,
+            hurries: false,
+            health: Health::Faults,
+            weights: [0; WORKS],
+        });
         let world = World::new(RunPlan { apps, clients: 0, ..plan }, false);
         let lists = world.servers.iter().map(|server| (server.process_number, WaitList::default())).collect();
         let (blocked, requests, ended) = Default::default();
