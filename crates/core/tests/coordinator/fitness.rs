@@ -29,7 +29,7 @@ struct Scene {
 impl Scene {
     fn under(layout: Arc<Layout>) -> Scene {
         let owners: Vec<u32> = layout.owners(Slot::of(b"k")).iter().map(|it| it.0).collect();
-        let other = SERVERS.into_iter().find(|it| !owners.contains(it)).unwrap();
+        let other = SERVERS.into_iter().find(|it| !owners.contains(it)).expect("one server is no owner");
         let mut cluster = Cluster::under(&layout, 5, Bug::None);
         cluster.pass(2 * PING_MS);
         Scene { cluster, owners, other }
@@ -52,7 +52,8 @@ impl Scene {
     fn proposer(&mut self) -> usize {
         self.cluster.begin(self.other, "k", change("+1"), Level::MAJORITY);
         let sent = self.cluster.hold(|body| matches!(body, Body::Forward { .. }));
-        let position = self.owners.iter().position(|owner| *owner == sent[0].1.0).unwrap();
+        let position =
+            self.owners.iter().position(|owner| *owner == sent[0].1.0).expect("only owners are asked");
         self.cluster.queue.extend(sent);
         self.cluster.settle_with_disks();
         position
@@ -61,7 +62,11 @@ impl Scene {
     /// The verdict on the first owner by which the servers direct their clients.
     fn for_clients(&self) -> Vec<Fitness> {
         let first = MemberNumber(self.owners[0]);
-        self.cluster.servers.iter().map(|it| it.shard.fitness_of(first).unwrap().fitness).collect()
+        self.cluster
+            .servers
+            .iter()
+            .map(|it| it.shard.fitness_of(first).expect("it is a member").fitness)
+            .collect()
     }
 }
 
