@@ -41,11 +41,13 @@ pub(super) fn hashes<'k>(keys: impl Iterator<Item = &'k Bytes>, cx: &Context<'_>
     keys.map(|key| key_hash(&cx.layout.spec().digest_key, key)).collect()
 }
 
-/// Promises a ballot for the keys with these hashes.
-pub(super) fn promise_all(hashes: &[u64], ballot: u64, to: MemberNumber, cx: &mut Context<'_>) {
+/// Promises a ballot for the keys with these hashes. Rule R30: what is proposed already has more room in the table than a new run, so that
+/// proposals that are being settled do not push each other out.
+pub(super) fn promise_all(hashes: &[u64], ballot: u64, to: MemberNumber, is_new: bool, cx: &mut Context<'_>) {
+    let most = cx.config.capacity.promises + if is_new { 0 } else { 2 * crate::limits::PROPOSALS };
     for &hash in hashes {
         // A refusal means that this ballot is promised already, or that the table has just forgotten keys with it.
-        let _promised = cx.replica.acceptor.promises.give(hash, ballot, to, cx.config.capacity.promises);
+        let _promised = cx.replica.acceptor.promises.give(hash, ballot, to, most);
     }
 }
 
@@ -204,7 +206,7 @@ impl<'q> Asked<'q> {
         if highest >= ballot {
             return Err(NoPromise::Preempted(highest));
         }
-        promise_all(&hashes, ballot, self.from, cx);
+        promise_all(&hashes, ballot, self.from, self.question.purpose.checks_run(), cx);
         Ok(())
     }
 

@@ -110,7 +110,7 @@ pub(super) fn vote<'k>(
         return REFUSED;
     }
     let Some(lsn) = store(from, slot, batch, base, cx) else { return REFUSED };
-    promise_all(&hashes, ballot, from, cx);
+    promise_all(&hashes, ballot, from, false, cx);
     Ok((lsn, BatchAnswer::ACCEPTED))
 }
 
