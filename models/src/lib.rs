@@ -3,7 +3,8 @@
 //! A [`scope::Scope`] names a few operations and faults. A [`search`] interleaves their [`step::Step`]s, and
 //! checks in each state that every majority can finish alone, with a strictly serializable result.
 //!
-//! [`lease`] is a separate, more abstract model of slot checks (R114) and leases, and [`offer`] one of linearizable `SET`s.
+//! [`lease`] is a separate, more abstract model of slot checks (R114) and leases, [`offer`] one of linearizable `SET`s,
+//! and [`transaction`] one of transactions across slots.
 
 #![forbid(unsafe_code)]
 
@@ -21,5 +22,6 @@ pub mod search;
 mod set;
 mod state;
 pub mod step;
+pub mod transaction;
 
 pub use check::Violation;

@@ -42,6 +42,10 @@ impl Set {
         Set(self.0 & other.0)
     }
 
+    pub fn without(self, other: Set) -> Set {
+        Set(self.0 & !other.0)
+    }
+
     pub fn len(self) -> usize {
         self.0.count_ones() as usize
     }
