@@ -6,6 +6,7 @@ mod broken_one_key;
 mod intact;
 mod leases;
 mod offers;
+mod transactions;
 
 use clockwise_models::bug::Bug;
 use clockwise_models::scope::Scope;
