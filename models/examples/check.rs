@@ -6,9 +6,9 @@ use std::time::Instant;
 use clockwise_models::catalog::{long_scopes, random_batches, random_chains, random_one_key, small_scopes};
 use clockwise_models::scope::Scope;
 use clockwise_models::search::{Coverage, explore, walk};
-use clockwise_models::{lease, offer};
+use clockwise_models::{lease, offer, transaction};
 
-const USAGE: &str = "usage: check scopes [PART_OF_NAME] | check walks batches|chains|one-key COUNT FIRST_SEED | check leases|offers [PART_OF_NAME]";
+const USAGE: &str = "usage: check scopes [PART_OF_NAME] | check walks batches|chains|one-key COUNT FIRST_SEED | check leases|offers|transactions [PART_OF_NAME]";
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
@@ -22,6 +22,8 @@ fn main() -> ExitCode {
         ["leases", filter] => leases(filter),
         ["offers"] => offers(""),
         ["offers", filter] => offers(filter),
+        ["transactions"] => transactions(""),
+        ["transactions", filter] => transactions(filter),
         _ => Err(USAGE.into()),
     };
     if let Err(message) = result {
@@ -69,6 +71,24 @@ fn offers(filter: &str) -> Result<(), String> {
         if coverage.answered_sets == 0 {
             return Err(format!("{name}: the scope checks nothing"));
         }
+    }
+    Ok(())
+}
+
+fn transactions(filter: &str) -> Result<(), String> {
+    use transaction::catalog::{families, long_scopes, small_scopes};
+    let singles = small_scopes().into_iter().chain(long_scopes()).map(|(name, scope)| (name, vec![scope]));
+    for (name, family) in chosen([singles.collect(), families()], filter)? {
+        let (began, mut states) = (Instant::now(), 0);
+        for scope in &family {
+            let coverage =
+                transaction::explore(scope).map_err(|found| format!("{name}: {scope:?}: {found}"))?;
+            if !coverage.has_all_successes(scope) {
+                return Err(format!("{name}: a job never succeeds in {scope:?}"));
+            }
+            states += coverage.states;
+        }
+        println!("{name}: {states} states in {:.1?}", began.elapsed());
     }
     Ok(())
 }
