@@ -12,7 +12,6 @@
 use crate::{
     Knob,
     bug::Bug,
-    changes::pages::PageId,
     knob,
     limits::{
         CELLS, EARLY_OWNERS, LIST_BYTES, LIST_KEYS, LIST_PAGES, LIST_SLOTS, LISTS_SERVED, LISTS_WAITING,
@@ -212,7 +211,7 @@ impl Lister {
             list.take(page, cx);
             match (page.result, page.records.last()) {
                 (Ok(PageEnd::More), Some((last, _))) if list.continues_after(last) => {
-                    let after = list.resume_after(slot, last);
+                    let after = list.resume_after(last);
                     self.pages.insert(
                         cx.page_for(PageKind::Keys, page.slot, Some(after), full_page()),
                         (number, slot),
@@ -348,15 +347,13 @@ impl Listing {
         cx.page_of_names(stored, span, KeyScope::Clients(databases), limit)
     }
 
-    /// The key after which the next page begins. It skips the pages of collections and other namespaces, which may be large.
-    fn resume_after(&self, slot: Slot, last: &Bytes) -> Bytes {
+    /// The key after which the next page begins. It skips internal keys, such as pages and last replies, and other namespaces. Both may be many.
+    fn resume_after(&self, last: &Bytes) -> Bytes {
         match key::namespace_of(last) {
             Some(other) if Some(other) != self.request.scope.databases.namespace() => {
                 [&other.key_prefix()[..], &[u8::MAX]].concat().into()
             }
-            None if PageId::parse(slot, last).is_some() => {
-                PageId { generation: u64::MAX, number: u64::MAX }.key(slot)
-            }
+            None if StoredKey::parse(last) == StoredKey::Internal => key::after_internal().max(last.clone()),
             _ => last.clone(),
         }
     }

@@ -35,6 +35,11 @@ const TEMPORARY: u8 = 3;
 /// The kind of a client's key in a namespace. The slot (2 bytes), the id (4) and the database (1) follow, big-endian.
 const NAMESPACED: u8 = 4;
 
+/// Sorts behind all internal keys, and before those of namespaces.
+pub(crate) fn after_internal() -> Bytes {
+    [&MAGIC[..], &[NAMESPACED]].concat().into()
+}
+
 /// A keyspace that lies in one slot. Namespaces sort like their stored keys.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Namespace {

@@ -337,3 +337,18 @@ fn only_the_first_page_waits_for_a_hung_disk() {
         assert!(took_ms < 2 * HEDGE_MS && (hung > 1 || took_ms >= HEDGE_MS), "s{hung}: {took_ms} ms");
     }
 }
+
+#[test]
+fn a_list_skips_the_internal_keys_of_a_slot() {
+    let mut cluster = Cluster::new(3, 3, Bug::None);
+    cluster.pass_with_disks(4_000);
+    cluster.set(1, "k", "1", Basis::Plain, Level::MAJORITY);
+    cluster.run(1, "k", crate::paxos::change(">receipt 0 200"), Level::MAJORITY);
+    cluster.pass_with_disks(20);
+    for server in &mut cluster.servers {
+        (server.store.most_page_records, server.store.paged_records) = (Some(2), 0);
+    }
+    let outcome = page(&mut cluster, 1, Point::first(Slot::of(b"k")), 10, Level::MAJORITY);
+    assert!(matches!(&outcome, Outcome::Listed(page) if page.keys == ["k"]), "{outcome:?}");
+    assert_eq!(cluster.servers.iter().map(|it| it.store.paged_records).max(), Some(2));
+}
