@@ -13,6 +13,7 @@ use clockwise_core::{
         Batch, BatchAnswer, BatchFate, BatchId, BatchRequest, CompressedBatch, HeldProposal, KeysQuestion,
         KeysReport, OpId, Purpose, SlotCheck, SlotVerdict, Stamp, Watermarks,
     },
+    time::hlc::Hlc,
 };
 
 fields! { Actor { member: MemberNumber, incarnation: u32 } }
@@ -20,7 +21,7 @@ fields! { Dot { actor: Actor, counter: u64 } }
 fields! { BatchId { dot: Dot, proposer: MemberNumber } }
 fields! { CompressedBatch { outline: Shared<Batch>, deltas: List<u32, BATCH_KEYS> where deltas.is_sorted_by(|a, b| a < b) } }
 fields! { SlotCheck { watermarks: Watermarks, root: u128, undecided: Option<BatchId>, wants_lease: bool } }
-fields! { HeldProposal { dot: Dot, origin: BatchId } }
+fields! { HeldProposal { dot: Dot, origin: BatchId, time: Hlc } }
 fields! { KeysQuestion { purpose: Purpose, watermarks: Watermarks, keys: List<(Key, u128), BATCH_KEYS> } }
 
 fields! {

@@ -73,7 +73,7 @@ fn every_request_and_answer_is_read_back() {
             fence: Hlc(2),
             watermark: Hlc(1),
         };
-        let held = Some(HeldProposal { dot: dot(9), origin: origin() });
+        let held = Some(HeldProposal { dot: dot(9), origin: origin(), time: Hlc(6) });
         let records = vec![("k".into(), "record".into())];
         KeysReport { stamp, held, decided: Some(dot(5)), records, covered: 1, fate }
     };

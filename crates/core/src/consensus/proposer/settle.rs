@@ -290,8 +290,9 @@ impl Proposer<'_> {
         let Some(clock) = cx.clock.mint(cx.now).filter(|_| has_base) else {
             return self.settle_later(job, subject, cx);
         };
-        let fence =
-            reports.iter().map(|report| report.stamp.fence).fold(cx.slot_meta(slot).time_floor, Hlc::max);
+        // Some owners may enter an earlier repeat too. If that had a later time, their records would differ for good.
+        let floor = |report: &KeysReport| report.held.map_or(Hlc::ZERO, |it| it.time).max(report.stamp.fence);
+        let fence = reports.iter().map(floor).fold(cx.slot_meta(slot).time_floor, Hlc::max);
         let batch =
             Arc::new(renumbered(batch, prepared_number(ballot), clock.max(fence.next()), watermark, cx));
         self.begin_round(job, RoundPhase::Accept(Arc::clone(&batch)), BatchRequest::Accept(batch), cx);

@@ -356,6 +356,8 @@ pub struct HeldProposal {
     pub dot: Dot,
     /// Its batch.
     pub origin: BatchId,
+    /// The time of its writes.
+    pub time: Hlc,
 }
 
 /// Whether an owner has been told that a batch is decided.

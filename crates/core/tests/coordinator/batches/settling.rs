@@ -3,7 +3,7 @@
 use super::scene::{A, ALL, B, BatchScene, C, D, E, Step};
 use clockwise_core::{
     bug::Bug,
-    protocol::request::{Basis, Level, Op},
+    protocol::request::{Basis, Level, Op, Outcome},
     records::slot::Slot,
     shard::Capacity,
 };
@@ -39,6 +39,28 @@ fn an_owner_that_lacks_the_writes_keeps_a_released_batch() {
         scene.talk(&ALL, &[]);
     };
     assert_eq!([Bug::None, Bug::ReleasedWhileBehind].map(|bug| slow_get(bug, release)), ["1", ""]);
+}
+
+/// The clock of B is far ahead. B alone enters its repeat of a batch, and then C, which has not seen that one, repeats the batch too.
+/// With a lower time in the second repeat, B would keep a record that differs from the others for good.
+#[test]
+fn different_repeats_of_a_batch_have_rising_times() {
+    let mut scene = BatchScene::new(3, Bug::None);
+    scene.begin(A, "1XY");
+    scene.talk(&ALL, &[Step::Commit]);
+    scene.cluster.servers[B as usize - 1].skew_ms = 60_000;
+    scene.await_settling(B);
+    scene.cluster.mono_ms += 5;
+    scene.talk(&[A, B], &[Step::Commit]);
+    scene.late.clear();
+    for _ in 0..400 {
+        scene.tick(&[C]);
+        scene.talk(&[A, C], &[]);
+    }
+    assert!(!scene.holds(A) && !scene.holds(C));
+    let [first, second] =
+        [B, C].map(|owner| scene.cluster.get(owner, "{k}x", crate::cluster::level(1, false)).record);
+    assert!(second.mark > first.mark && second.hi > first.hi, "{first:?}\n{second:?}");
 }
 
 #[test]

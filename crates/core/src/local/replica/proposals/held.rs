@@ -396,7 +396,7 @@ pub(crate) fn drop_decided(slot: Slot, origin: BatchId, cx: &mut Context<'_>) {
 impl Unsettled {
     /// The proposal as a report names it.
     pub(crate) fn name(&self) -> HeldProposal {
-        HeldProposal { dot: self.0.dot(), origin: self.0.origin }
+        HeldProposal { dot: self.0.dot(), origin: self.0.origin, time: self.0.writes[0].time }
     }
 
     pub(crate) fn keys(&self) -> Vec<Bytes> {

@@ -69,7 +69,7 @@ impl Accepted {
 
     /// The proposal as a report names it.
     pub(crate) fn proposal(&self) -> HeldProposal {
-        HeldProposal { dot: self.write.dot, origin: self.origin }
+        HeldProposal { dot: self.write.dot, origin: self.origin, time: self.write.time }
     }
 
     /// A proposal of which nothing else is known, as after a restart.
