@@ -239,7 +239,10 @@ fn writes_that_wait_together_share_an_offer() {
             Outcome::Written(answer) if answer.existed => answer.time,
             other => panic!("{other:?}"),
         };
-        assert!(tickets[1..].iter().map(time).is_sorted_by(|earlier, later| earlier < later));
+        assert!(
+            tickets[1..].iter().map(time).all(|it| it == time(&tickets[3])),
+            "only that time was checked"
+        );
     }
 }
 

@@ -40,7 +40,10 @@ fn pipelined<const N: usize>(values: [&str; N]) -> (Cluster, [Ticket; N], Vec<Se
 
 fn assert_in_order(cluster: &mut Cluster, first: Ticket, second: Ticket) {
     let (first, second) = (written(cluster, first), written(cluster, second));
-    assert!(first.time < second.time, "{first:?} {second:?}");
+    assert!(
+        first.reply.token().hi < second.reply.token().hi && first.time <= second.time,
+        "{first:?} {second:?}"
+    );
     assert!(first.reply.token().seen.is_subset(&second.reply.token().seen), "{first:?} {second:?}");
 }
 

@@ -255,6 +255,7 @@ impl Coordinator {
     fn write_done(&mut self, op: OpId, cx: &mut Context<'_>) {
         let mut operation = self.operations.remove(op).expect(IN_FLIGHT);
         let write = operation.kind.write();
+        let minted = Arc::clone(&write.minted().expect("only a write that was sent is acknowledged").write);
         for follower in take(&mut write.followers) {
             // A follower may have ended at its own deadline.
             let Some(mut follower) = self.operations.remove(follower) else { continue };
@@ -262,13 +263,13 @@ impl Coordinator {
             let WriteOp { stage: WriteStage::Replaced(own), existed, .. } = follower.kind.write() else {
                 unreachable!("a follower is replaced")
             };
+            // The owners have checked only the time of the write that was sent.
             let answer =
-                WriteAnswer { time: own.time, reply: own.reply().into(), existed: *existed, receipt };
+                WriteAnswer { time: minted.time, reply: own.reply().into(), existed: *existed, receipt };
             follower.origin.reply(Outcome::Written(answer), cx);
         }
         write.hint_down_owners(operation.slot, cx);
         self.pending_relays.keep(op, operation.slot, write, cx);
-        let minted = Arc::clone(&write.minted().expect("only a write that was sent is acknowledged").write);
         let (acks, existed) = (take(&mut write.acks), write.existed);
         let answer = WriteAnswer {
             time: minted.time,
