@@ -54,7 +54,7 @@ use crate::{
     local::replica::proposals::held::Unsettled,
     operations::Operations,
     operations::roles::{self, duty_holder, reaches_majority, voters},
-    protocol::message::{BatchAnswer, BatchRequest},
+    protocol::message::{BatchAnswer, BatchRequest, HeldProposal, KeysReport},
     protocol::task::Members,
     records::slot::Slot,
 };
@@ -220,6 +220,12 @@ impl Proposer<'_> {
         round.votes.outstanding.retain(|member| *member != from);
         if let BatchAnswer::Preempted { number } = answer {
             round.job.preempted = round.job.preempted.max(number);
+        }
+        // An owner that has missed a release refuses the next batch, whose ballots can keep it from settling.
+        if let BatchAnswer::Report(KeysReport { held: Some(HeldProposal { dot, origin, .. }), .. }) = answer
+            && cx.acceptor().commits.of(id.0, origin).released >= Some(dot)
+        {
+            votes::send(&[from], (id.0, 0), BatchRequest::Release { origin, dot }, cx);
         }
         match phase {
             RoundPhase::Check(check) => self.check_answered(round, check, from, answer, cx),

@@ -41,6 +41,19 @@ fn an_owner_that_lacks_the_writes_keeps_a_released_batch() {
     assert_eq!([Bug::None, Bug::ReleasedWhileBehind].map(|bug| slow_get(bug, release)), ["1", ""]);
 }
 
+#[test]
+fn an_owner_that_has_missed_a_release_gets_it_again_with_the_next_batch() {
+    let mut scene = BatchScene::new(3, Bug::None);
+    scene.begin(A, "1XY");
+    scene.talk(&ALL, &[Step::Release]);
+    scene.resend(Step::Release, &[C]);
+    scene.talk(&ALL, &[]);
+    assert!(scene.holds(B) && !scene.holds(A));
+    let ticket = scene.begin(A, "2XY");
+    scene.pass(200, &[A, B], &[Step::Settle]);
+    assert!(matches!(scene.cluster.replies.get(&ticket), Some(Outcome::Changed(_))));
+}
+
 /// The clock of B is far ahead. B alone enters its repeat of a batch, and then C, which has not seen that one, repeats the batch too.
 /// With a lower time in the second repeat, B would keep a record that differs from the others for good.
 #[test]
