@@ -6,7 +6,7 @@ use crate::{
     client::{Client, connect},
     error::{Result, err},
     tolerance::FaultTolerance,
-    view::{Identified, MemberView, Mismatch, StatusView, WeakeningView},
+    view::{Identified, MemberView, Mismatch, StatusView},
 };
 use clockwise_core::{membership::layout_log::LayoutRecord, placement::layout::Member};
 use serde_json::Value;
@@ -91,11 +91,6 @@ impl Survey {
     /// Which failures the present layout survives.
     pub fn tolerance(&self) -> Option<FaultTolerance> {
         self.record.as_ref().map(|record| FaultTolerance::of(record.layout()))
-    }
-
-    /// What has run with a weaker guarantee than in Redis, over all servers that answer.
-    pub fn weakenings(&self) -> Vec<WeakeningView> {
-        WeakeningView::merge(self.views().flat_map(|(_, view)| &view.weakenings))
     }
 }
 

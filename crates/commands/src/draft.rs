@@ -32,7 +32,6 @@ pub struct Draft<'a> {
     age_ms: u64,
     /// Whether the draft began with a stored value or its absence. The default draft only checks arguments.
     is_real: bool,
-    removal_limit: Option<u32>,
 }
 
 impl<'a> Draft<'a> {
@@ -51,16 +50,6 @@ impl<'a> Draft<'a> {
     /// What [`Draft::in_slot`] has set.
     pub(crate) fn place(&self) -> Option<(&'a SlotDraft<'a>, &'a Bytes)> {
         self.place
-    }
-
-    /// Makes `ZREMRANGEBY…` and `LTRIM` remove at most this many items. `LTRIM` then answers an array of two numbers: how many elements it
-    /// has removed at the head, and how many at the tail.
-    pub fn with_removal_limit(self, items: usize) -> Draft<'a> {
-        Draft { removal_limit: Some(u32::try_from(items).unwrap_or(u32::MAX)), ..self }
-    }
-
-    pub(crate) fn removal_limit(&self) -> Option<usize> {
-        self.removal_limit.map(|items| items as usize)
     }
 
     /// Whether the result is dropped, because the command runs only to check its arguments.

@@ -56,6 +56,12 @@ pub enum Exceeded {
     RequestBytes(usize),
     /// The bytes of their replies.
     ReplyBytes(usize),
+    /// Across slots: the old and new value of one key, or the changed pages of one collection.
+    LockBytes(usize),
+    /// Across slots: all those of one slot.
+    LockedBytes(usize),
+    /// Across slots: the names of the written keys.
+    NameBytes(usize),
 }
 
 impl Exceeded {
@@ -75,6 +81,13 @@ impl Exceeded {
                 "use at most {} MiB of records, with their old values, siblings and retry tokens",
                 most >> 20
             ),
+            Exceeded::LockBytes(most) => {
+                format!("lock at most {} MiB of old and new data for each key", most >> 20)
+            }
+            Exceeded::LockedBytes(most) => {
+                format!("lock at most {} MiB of old and new data in each slot", most >> 20)
+            }
+            Exceeded::NameBytes(most) => format!("lock keys whose names have at most {} MiB", most >> 20),
             Exceeded::Keys(most) => format!("use at most {most} keys and pages"),
             Exceeded::WrittenBytes(most) => format!("write at most {} MiB of keys and pages", most >> 20),
             Exceeded::ReadBytes(most) => format!("read at most {} MiB of keys and pages", most >> 20),

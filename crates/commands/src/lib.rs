@@ -10,7 +10,6 @@
 //! | module | contents |
 //! |---|---|
 //! | [`limits`], `args`, `reply`, `expiry`, `metric` | limits, reading arguments, making replies, labels of the metrics |
-//! | `weakening` | the ways in which a command can be weaker than in Redis |
 //! | `listing` | the names of keys for `KEYS` and `SCAN` inside a change |
 //! | `fault`, `slot_draft` | why a change is aborted, and the keys of a slot while a change works on them |
 //! | [`collection`] | the stored forms of hashes, sets, sorted sets and lists: inline, and in pages |
@@ -22,7 +21,7 @@
 //! | `items` | what the commands on collections share: lookups, scans, random picks |
 //! | `change` | read-modify-writes and their results, as they travel between servers |
 //! | `compound` | the steps of compound commands such as `SORT`, for the runner and the proposer alike; `WATCH` |
-//! | `runner` | the [`Runner`] of all commands with several requests: levels, retries, guards and outcomes |
+//! | `runner` | the [`Runner`] of all commands with several requests: levels, retries, prepares and outcomes |
 //! | `command` | [`CommandSpec`] and its builders, [`Call`], and the forms of parsed commands |
 //! | `strings`, `bits`, `hashes`, `lists`, `sets`, `streams`, `keys`, `server`, `cw` | the families: rows, parsers and functions |
 //! | `sorted_sets`, `combinations` | the same for one sorted set, and for commands on several sets or sorted sets |
@@ -30,7 +29,7 @@
 //! | `blocking` | pops that try several keys or wait, and the [`WaitList`] of a server |
 //! | `table` | all commands by name, parsing, and the commands about other commands |
 //! | `apply` | applies changes at the proposer, in transactions and in scripts |
-//! | `procedures` | what the runner drives: collections in pages, many keys, scans, `RENAME`, groups of commands on one slot |
+//! | `procedures` | what the runner drives: collections in pages, many keys, scans, transactions across slots |
 //! | `transaction`, `lanes`, `epochs` | the planner of `EXEC`, and the order of a connection's commands |
 #![no_std]
 #![forbid(unsafe_code)]
@@ -87,7 +86,6 @@ mod string_value;
 mod strings;
 mod table;
 mod transaction;
-mod weakening;
 
 pub use apply::{RunScript, ScriptEnd, ScriptRefusal, ScriptState, apply, no_scripts};
 pub use args::Keys;
@@ -96,7 +94,7 @@ pub use change::{
     Change, ChangeResult, ExpireIf, FieldOp, FieldStep, Overflow, Oversized, PagedChange, Publication,
     Script, ScriptDenial, ScriptKeys, SetReply, WatchedState,
     numbered::{ConnectionIds, WriteNumber},
-    piece::without_envelope,
+    without_envelope,
 };
 pub use command::{
     Call, Command, DumpDetail, Eval, Lcs, PipelineOrder, RequestOptions, Source,
@@ -139,7 +137,7 @@ pub use procedures::paged::{ReadProgress, WholeRead};
 pub use procedures::{CountedKeys, KeyFilter, KeySelection, Permits, ScanGoal, WholeReply};
 pub use runner::{
     Answer, Arrival, CommandResult, Dispatch, Ending, Environment, Failure, Forecast, RunState, RunThread,
-    Runner,
+    Runner, TransactionReport,
 };
 pub use server::{
     connection::{HelloReply, REDIS_VERSION},
@@ -149,4 +147,3 @@ pub use server::{
 pub use slot_draft::SlotDraft;
 pub use table::{COMMANDS, all_specs, describe::write_help, find, position_of, resolve, unsupported};
 pub use transaction::{ExecStep, Execution};
-pub use weakening::Weakening;

@@ -23,18 +23,12 @@ pub struct ChangeLimits {
     pub(crate) read_bytes: usize,
     /// Bytes of the keys and pages that they write.
     pub(crate) written_bytes: usize,
-    /// A large removal may leave its pages to the sweep (rule R93).
-    pub(crate) detaches: bool,
     /// Neighbouring items that one command copies from pages, ...
     pub(crate) slice_items: usize,
     /// ... and the bytes of the pages that hold them.
     pub(crate) slice_bytes: usize,
-    /// Items that one command finds, picks or changes one by one in pages, ...
+    /// Items that one command finds, picks or changes one by one in pages.
     pub(crate) named_items: usize,
-    /// ... and the same for a write that can run in pieces instead, on a tree with more than [`SCATTERED_PAGES`].
-    pub(crate) scattered_items: usize,
-    /// Items that such a write sorts into a new tree. A member of a sorted set counts twice.
-    pub(crate) sorted_items: usize,
     /// Portions of [`PORTION_WORK`] beyond the first. More makes the client's server run the steps.
     pub(crate) pauses: usize,
 }
@@ -50,12 +44,9 @@ impl ChangeLimits {
         published_bytes: 5 << 18,
         read_bytes: 24 << 20,
         written_bytes: 4 << 20,
-        detaches: false,
         slice_items: 65_536,
         slice_bytes: 4 << 20,
         named_items: 8_192,
-        scattered_items: 1_024,
-        sorted_items: 16_384,
         pauses: 10,
     };
 
@@ -69,12 +60,9 @@ impl ChangeLimits {
         published_bytes: 16 << 20,
         read_bytes: USED_BYTES,
         written_bytes: USED_BYTES,
-        detaches: true,
         slice_items: 262_144,
         slice_bytes: CHANGE_BYTES,
         named_items: 262_144,
-        scattered_items: 262_144,
-        sorted_items: 262_144,
         pauses: 128,
     };
 
@@ -122,11 +110,6 @@ pub const LONG_STRING_BYTES: usize = 64 * 1024 * 1024;
 pub(crate) const SEGMENT_BYTES: usize = 4096;
 /// The longest element, member with its score, or field with its value. The rest of a stored value is for the head of a page.
 pub const ITEM_BYTES: usize = VALUE_BYTES - 32;
-/// In a tree with more pages than this, each item that a command names is likely to be in another page.
-pub(crate) const SCATTERED_PAGES: Knob = knob!(SCATTERED_PAGES, 2_048, 1..=4);
-/// The most items of a piece in a collection with more than so many pages. A piece need not be as large as possible.
-pub(crate) const SCATTERED_PIECE_ITEMS: Knob = knob!(SCATTERED_PIECE_ITEMS, 384, 1..=4);
-pub(crate) const SCATTERED_PIECE_PAGES: Knob = knob!(SCATTERED_PIECE_PAGES, 768, 1..=4);
 /// The client's server fetches the pages for a read of more pages than this, if it names more items than this, ...
 pub(crate) const SCATTERED_READS: Knob = knob!(SCATTERED_READS, 512, 1..=4);
 /// ... or picks more than this. Random picks need all pages there.
@@ -190,14 +173,6 @@ const _: () = assert!(UNDIVIDED_BYTES == clockwise_core::limits::STRING_BYTES);
 pub const LOAD_PART_BYTES: usize = 512 * 1024;
 /// The pages of a new collection are given up if no further part arrives for this many milliseconds.
 pub(crate) const LOAD_EXPIRY_MS: u64 = 60_000;
-/// The most items, or commands of a transaction, in the first piece of a write that is too large for one change, ...
-pub(crate) const FIRST_PIECE_ITEMS: Knob = knob!(FIRST_PIECE_ITEMS, 256, 1..=4);
-/// ... and in any piece.
-pub(crate) const PIECE_ITEMS: Knob = knob!(PIECE_ITEMS, 8_192, 2..=8);
-/// A piece ends with the item that reaches this many bytes.
-pub(crate) const PIECE_BYTES: Knob = knob!(PIECE_BYTES, 1024 * 1024, 16..=256);
-/// How often a transaction in pieces starts again because another client has written what it has read.
-pub(crate) const PIECE_RESTARTS: usize = 3;
 /// One step of `LPOS`, `LREM` or `LINSERT` searches about this many bytes, ...
 pub(crate) const SEARCH_BYTES: Knob = knob!(SEARCH_BYTES, 1024 * 1024, 2_048..=8_192);
 /// ... and up to this many while other clients write more than that between two steps.
@@ -242,15 +217,6 @@ pub(crate) const ROUND_RESULT_BYTES: Knob = knob!(ROUND_RESULT_BYTES, 1024 * 102
 /// ... and a change of its reads ends with the result that exceeds this many.
 pub(crate) const ROUND_READ_BYTES: Knob = knob!(ROUND_READ_BYTES, 4 * 1024 * 1024, 1..=64);
 
-/// How long the receipt of a `RENAME` is kept if its intent cannot be deleted, in milliseconds, ...
-pub(crate) const RECEIPT_MS: u64 = 30 * 24 * 3_600_000;
-/// ... and how long after that deletion, for servers that have read the parked value before.
-pub(crate) const SPENT_RECEIPT_MS: i64 = 600_000;
-/// How long a `RENAMENX` keeps others from its destination at most, in milliseconds.
-pub(crate) const RESERVATION_MS: u64 = 5_000;
-/// A `RENAME` has one millisecond for so many bytes of a large collection, before another server moves them too.
-pub(crate) const RENAME_BYTES_PER_MS: usize = 4_096;
-
 /// A transaction or script with more commands runs as a large change, even if it uses few keys.
 pub(crate) const LONG_RUN_COMMANDS: Knob = knob!(LONG_RUN_COMMANDS, 10_000, 2..=4);
 
@@ -264,3 +230,19 @@ pub(crate) const CACHED_SOURCE_BYTES: usize = 64 * 1024;
 pub(crate) const FAILOVER_MS: u64 = 2_000;
 /// In a round, a script counts as so many commands. Short rounds let the client work while the next scripts run.
 pub(crate) const SCRIPT_COMMANDS: usize = 40;
+
+/// The most bytes of locks, with the pages that they replace, that a transaction across slots holds in one slot. One batch reads them,
+/// and writes as much again.
+pub(crate) const LOCKED_BYTES: usize = USED_BYTES / 2;
+/// The most bytes of the keys that such a transaction locks. Its record lists them.
+pub(crate) const LOCKED_NAME_BYTES: usize = 16 * 1024 * 1024;
+/// The owners of a pending record leave it to a live coordinator for so many milliseconds, ...
+pub(crate) const ATTEMPT_PATIENCE_MS: u32 = 2_500;
+/// ... and for one more for so many prepares.
+pub(crate) const SLOTS_PER_PATIENCE_MS: usize = 2;
+/// A transaction is retried so often even if its attempts take long, unless the client has set a deadline.
+pub(crate) const LEAST_ATTEMPTS: u16 = 3;
+/// The most commands of a transaction that joins a group, ...
+pub(crate) const GROUPED_COMMANDS: Knob = knob!(GROUPED_COMMANDS, 64, 2..=4);
+/// ... and their bytes.
+pub(crate) const GROUPED_BYTES: Knob = knob!(GROUPED_BYTES, 64 * 1024, 16..=256);

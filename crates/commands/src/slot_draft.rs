@@ -26,14 +26,12 @@ use core::{
     fmt,
 };
 
-/// What a change consists of. If the client's server can divide it, it has lower limits, so that it holds its shard for less time.
+/// What a change consists of. A read that the client's server can answer in another way has lower limits, so that it holds its shard for less time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum ChangeScope {
     /// A script, a transaction, or a command with a retry token.
     Indivisible,
     Write,
-    /// A piece of a write.
-    Piece,
     Read,
 }
 

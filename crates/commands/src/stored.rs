@@ -8,7 +8,7 @@ use crate::{
     },
     draft::Draft,
     limits::{COPIED_BYTES_PER_WORK, ChangeLimits, UNPAGED_BYTES},
-    slot_draft::{ChangeScope, Fault, SlotDraft},
+    slot_draft::{Fault, SlotDraft},
 };
 use alloc::boxed::Box;
 use bytes::Bytes;
@@ -85,10 +85,6 @@ impl<'a> Draft<'a> {
         let Some((slot, _)) = self.place() else {
             return Ok(true);
         };
-        let copies = if kind == ValueType::SortedSet { 2 } else { 1 };
-        if slot.scope == ChangeScope::Write {
-            slot.limit(items.len(), slot.limits().sorted_items / copies, Exceeded::Items)?;
-        }
         // The first run of a change has no other keys, and pages will be needed.
         slot.peek(&PageId::header(0).key(slot.slot())).map(|_| true)
     }
@@ -211,7 +207,7 @@ impl<'a> Draft<'a> {
         let copies = if kind == ValueType::SortedSet { 2 } else { 1 };
         slot.limit_written(bytes * copies)?;
         if kind != ValueType::List && bytes > UNPAGED_BYTES {
-            slot.limit(collection.len(), slot.limits().slice_items / copies, Exceeded::Items)?;
+            slot.limit(collection.len(), slot.limits().slice_items, Exceeded::Items)?;
         }
         let generation = free_generation(slot, self.wall_ms())?;
         self.charge(bytes * copies);

@@ -271,14 +271,44 @@ bugs! {
     BatchOutcomeGuessed,
     /// R54: GC ignores held batches.
     CollectedUnderBatch,
-    /// R83: a read of the source of a `RENAME` across slots is answered before the value has reached its destination.
-    RenameNotAwaited,
-    /// `EXEC` goes on without its guard after a failed read of a watched key. See `docs/internals/runner.md`.
-    GuardDropped,
-    /// A transaction in pieces does not notice writes to what it has read. See `docs/internals/large-commands.md`.
-    PiecesUnchecked,
-    /// A transaction across slots runs all its waves at the same time. See `docs/internals/runner.md`.
-    WavesIgnored,
+    /// R123: the other slots are prepared beside the primary one.
+    LocksBeforeRecord,
+    /// R123: a prepare with an unknown outcome is sent again.
+    PrepareResent,
+    /// R123: a later prepare reads the old value under its own lock.
+    StepReadsOldValue,
+    /// R123: a later prepare takes a key that another client has written since the first.
+    ChangedKeyLocked,
+    /// R124: locked keys are not validated.
+    LocksTrusted,
+    /// R124: only the commit validates.
+    NoValidationRound,
+    /// R124: a key that was only read passes with another attempt's lock.
+    ValidationOverlooksLocks,
+    /// R124: an attempt that only reads does not validate.
+    ReadsOnce,
+    /// R125: the commit does not validate its slot.
+    PrimaryNotValidated,
+    /// R125: the commit needs no pending record.
+    CommitUnconditional,
+    /// R125: after a commit without an answer, a missing record counts as an abort.
+    MissingRecordIsAbort,
+    /// R126: a resolve takes any lock for its own.
+    ResolveIgnoresId,
+    /// R126: the record is deleted before the locks are resolved.
+    RecordDeletedEarly,
+    /// R127: a lock is released although its attempt is pending.
+    PendingLockReleased,
+    /// R127: a read takes the old value of a lock at once.
+    GetPassesLock,
+    /// R128: a younger transaction waits too.
+    EveryoneWaits,
+    /// R128: a retry has the id of the attempt before.
+    RetryKeepsId,
+    /// R128: a retry locks only what it writes.
+    RetryLocksNoReads,
+    /// R130: a backup takes the old value of every lock.
+    BackupIgnoresRecord,
     /// Pipelined commands wait only for those on their own key. See `docs/internals/runner.md`.
     SlotOrderIgnored,
     /// R62: `SET` and `DEL` in a namespace are plain writes at the level of their client.
@@ -297,8 +327,6 @@ bugs! {
     BrokenLinkIgnored,
     /// R72: a write of a namespace is repeated although its client has gone.
     RepeatedWithoutClient,
-    /// What is written from a read is read at the connection's level. See `docs/internals/runner.md`.
-    SourceReadSloppily,
     /// A command that has applied a write answers the refusal of a later request. See `docs/internals/runner.md`.
     PartRefused,
     /// A batch is refused unless its proposer reaches all owners.

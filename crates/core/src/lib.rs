@@ -23,8 +23,8 @@
 //! | [`records`] | Keys, their versions and digests, and the interface of the storage engine |
 //! | [`bug`] | Bugs that tests inject to prove that they are caught |
 //! | [`placement`] | Which servers own a slot, and how many servers the cluster needs |
-//! | [`protocol`] | The inputs and outputs of a shard: requests, messages between servers, and effects |
 //! | [`changes`] | Read-modify-writes as data, and the records that they store beside plain values |
+//! | [`protocol`] | The inputs and outputs of a shard: requests, messages between servers, and effects |
 //! | [`membership`] | Which servers belong to the cluster, and which of them are up |
 //! | [`local`] | The data that this server holds: its replicas, and hints for other servers |
 //! | `operations` | The requests in flight, and the roles of the servers in them |

@@ -328,12 +328,21 @@ pub const PAGE_SWEEP_PAUSE_MS: u64 = 5_000;
 pub const PAGE_SWEEP_BUSY_MS: u64 = 50;
 /// A slot whose scan would close a memtable is swept only in one of so many passes.
 pub const PAGE_SWEEP_WAITS: Knob<u64> = knob!(PAGE_SWEEP_WAITS, 12, 1..=2);
-/// How long the proposer of a slot waits before each attempt to finish a `RENAME` across slots, in milliseconds.
-pub const INTENT_WAIT_MS: u64 = 1_000;
-/// Most intents of such renames that a shard keeps in memory. A scan finds the others when half of these are gone.
-pub const NOTED_INTENTS: Knob = knob!(NOTED_INTENTS, 1_024, 2..=4);
-/// Most intents that a shard reports in one tick.
-pub const INTENTS_PER_TICK: Knob = knob!(INTENTS_PER_TICK, 16, 1..=2);
+
+/// The longest lock of a transaction across slots: the old value, the new one, and changed pages. No stored value is longer.
+pub const LOCK_BYTES: usize = RECORD_BYTES - 1024 * 1024;
+/// The longest wait at a lock, in milliseconds, unless the client has set a deadline.
+pub const LOCK_WAIT_MS: u64 = LARGE_EXTENSION_MS;
+/// While requests wait at a lock, its transaction is looked up at this interval, in milliseconds.
+pub const LOCK_INQUIRY_MS: u64 = 100;
+/// The owners of a pending record abort its attempt one after another, at this interval in milliseconds.
+pub const FINISH_TURN_MS: u64 = 1_000;
+/// Most records of transactions that a shard keeps in memory. A scan finds the others when half of these are gone.
+pub const NOTED_TRANSACTIONS: Knob = knob!(NOTED_TRANSACTIONS, 8_192, 2..=4);
+/// Most transactions that a shard finishes at a time, and most that it looks up.
+pub const DUTIES: Knob = knob!(DUTIES, 1_024, 1..=4);
+/// Most transactions in a group.
+pub const GROUP_TRANSACTIONS: Knob = knob!(GROUP_TRANSACTIONS, 256, 2..=4);
 /// With so many owners a proposer and any other owner are a majority, so a proposal can be attached to its prepare.
 pub const ATTACHING_OWNERS: usize = 3;
 /// One step of a proposer's back-off, in milliseconds. A back-off has one to four steps, or more under congestion (rule R30).

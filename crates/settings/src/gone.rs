@@ -8,12 +8,24 @@ struct GoneSetting {
     step: &'static str,
 }
 
-const GONE: [GoneSetting; 1] = [GoneSetting {
-    flag: "rmw",
-    variable: "CLOCKWISE_RMW",
-    step: "delete it. A majority of the owners decides every read-modify-write. Data that must stay writable without a majority \
+const GONE: [GoneSetting; 3] = [
+    GoneSetting {
+        flag: "rmw",
+        variable: "CLOCKWISE_RMW",
+        step: "delete it. A majority of the owners decides every read-modify-write. Data that must stay writable without a majority \
            belongs in CW.SET",
-}];
+    },
+    GoneSetting {
+        flag: "non-atomic-transactions",
+        variable: "CLOCKWISE_NON_ATOMIC_TRANSACTIONS",
+        step: "delete it. Every transaction is atomic",
+    },
+    GoneSetting {
+        flag: "writes-in-pieces",
+        variable: "CLOCKWISE_WRITES_IN_PIECES",
+        step: "delete it. A write that is too large to be atomic is refused",
+    },
+];
 
 impl GoneSetting {
     fn error(&self) -> String {

@@ -48,8 +48,7 @@ pub use size::{ByteSize, DiskReserve};
 pub use text::{decode_text, outer_space_warning, read_text};
 pub use tls::{AuthClients, CertificateField, TlsMode, TlsSettings};
 pub use words::{
-    DurabilityName, LogFormat, NonAtomicTransactions, PeerEncryption, WritesInPieces, compression_text,
-    durability_text, parse_compression,
+    DurabilityName, LogFormat, PeerEncryption, compression_text, durability_text, parse_compression,
 };
 
 use crate::limits::CLIENT_MEMORY_BYTES;
@@ -314,14 +313,6 @@ settings! {
     }
 
     heading("Requests") {
-        /// What EXEC does with a transaction that cannot be atomic, such as one with keys in several slots: `allow` runs its
-        /// commands one after another, and `refuse` answers an error [default: allow]
-        #[arg(ignore_case = true)]
-        non_atomic_transactions: NonAtomicTransactions = NonAtomicTransactions::Allow => NonAtomicTransactions, "WHAT", "CLOCKWISE_NON_ATOMIC_TRANSACTIONS";
-        /// What happens to a write that is too large to be atomic, such as SADD of a million members: `allow` runs it in
-        /// pieces, and `refuse` answers an error [default: allow]
-        #[arg(ignore_case = true)]
-        writes_in_pieces: WritesInPieces = WritesInPieces::Allow => WritesInPieces, "WHAT", "CLOCKWISE_WRITES_IN_PIECES";
         /// Most entries that are shown of the vector clock of a value. It has nothing to do with the time of day [default: 10]
         clock_threshold: usize = CLOCK_PAIRS => usize, "N", "CLOCKWISE_CLOCK_THRESHOLD";
     }

@@ -4,7 +4,6 @@
 use super::{
     AuthClients, ByteSize, CertificateField, DiskReserve, DurabilityName, Eviction, LogFormat,
     PeerEncryption, TlsMode, compression_text, parse_compression, parse_ms,
-    words::{NonAtomicTransactions, WritesInPieces},
 };
 use clap::{
     ValueEnum,
@@ -88,8 +87,6 @@ syntaxes! {
     Compression => Compression: parse_compression, scalar(parse_compression);
     Eviction => Eviction: Eviction::parse, scalar(Eviction::parse);
     Durability => DurabilityName: value_parser!(DurabilityName).map(Durability::from), scalar(parse_word);
-    NonAtomicTransactions => NonAtomicTransactions: value_parser!(NonAtomicTransactions), scalar(parse_word);
-    WritesInPieces => WritesInPieces: value_parser!(WritesInPieces), scalar(parse_word);
     PeerEncryption => PeerEncryption: value_parser!(PeerEncryption), scalar(parse_word);
     TlsMode => TlsMode: value_parser!(TlsMode), scalar(parse_word);
     AuthClients => AuthClients: value_parser!(AuthClients), scalar(parse_word);

@@ -32,24 +32,6 @@ pub fn durability_text(durability: Durability) -> &'static str {
     }
 }
 
-/// What `EXEC` does with a transaction that cannot be atomic.
-#[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
-pub enum NonAtomicTransactions {
-    /// Its commands run one after another
-    Allow,
-    /// It gets an error, and nothing is applied
-    Refuse,
-}
-
-/// What happens to a write that is too large to be atomic.
-#[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
-pub enum WritesInPieces {
-    /// It runs in pieces, which other clients can see
-    Allow,
-    /// It gets an error, and nothing is applied
-    Refuse,
-}
-
 /// When links between servers are encrypted.
 #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PeerEncryption {

@@ -63,17 +63,38 @@ pub fn profile_against(bug: Bug) -> Profile {
         Bug::SnapshotOfOneOwner => Profile::NamespacesThree,
         Bug::BatchSizeIgnored => Profile::NamespacesHealthy,
         _ if Bug::OF_EVICTION.contains(&bug) => Profile::Eviction,
-        Bug::RenameNotAwaited | Bug::WavesIgnored | Bug::SlotOrderIgnored | Bug::PiecesUnchecked => {
-            Profile::CommandsHealthy
-        }
-        Bug::GuardDropped | Bug::PartRefused => Profile::CommandsThree,
-        Bug::SourceReadSloppily => Profile::CommandsFive,
+        Bug::SlotOrderIgnored | Bug::EveryoneWaits => Profile::CommandsHealthy,
+        Bug::BackupIgnoresRecord => Profile::NamespacesHealthy,
+        Bug::PartRefused => Profile::CommandsThree,
+        _ if OF_TRANSACTIONS.contains(&bug) => Profile::CommandsAcross,
         _ if OF_NAMESPACES.contains(&bug) => Profile::NamespacesThree,
         _ if Bug::OF_BATCHES.contains(&bug) => Profile::BatchesThree,
         _ if Bug::OF_DEFAULTS.contains(&bug) => Profile::AppsFive,
         _ => Profile::Layout,
     }
 }
+
+/// The mistakes of transactions across slots that seeds find. A scenario finds [`Bug::RetryLocksNoReads`].
+pub const OF_TRANSACTIONS: [Bug; 18] = [
+    Bug::LocksBeforeRecord,
+    Bug::PrepareResent,
+    Bug::StepReadsOldValue,
+    Bug::ChangedKeyLocked,
+    Bug::LocksTrusted,
+    Bug::NoValidationRound,
+    Bug::ValidationOverlooksLocks,
+    Bug::ReadsOnce,
+    Bug::PrimaryNotValidated,
+    Bug::CommitUnconditional,
+    Bug::MissingRecordIsAbort,
+    Bug::ResolveIgnoresId,
+    Bug::RecordDeletedEarly,
+    Bug::PendingLockReleased,
+    Bug::GetPassesLock,
+    Bug::EveryoneWaits,
+    Bug::RetryKeepsId,
+    Bug::BackupIgnoresRecord,
+];
 
 /// Bugs that scenarios of this crate or tests of core catch step by step. Random seeds rarely produce the events that
 /// these bugs need.
@@ -103,15 +124,7 @@ pub const BY_SCENARIO: [Bug; 22] = [
 ];
 
 /// The bugs in commands of several requests.
-pub const OF_COMMANDS: [Bug; 7] = [
-    Bug::PiecesUnchecked,
-    Bug::RenameNotAwaited,
-    Bug::GuardDropped,
-    Bug::WavesIgnored,
-    Bug::SlotOrderIgnored,
-    Bug::SourceReadSloppily,
-    Bug::PartRefused,
-];
+pub const OF_COMMANDS: [Bug; 2] = [Bug::SlotOrderIgnored, Bug::PartRefused];
 
 /// The bugs in the order of a namespace.
 pub const OF_NAMESPACES: [Bug; 2] = [Bug::NamespaceReadsOverlap, Bug::RepeatRenumbered];

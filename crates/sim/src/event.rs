@@ -31,6 +31,8 @@ pub enum Event {
     Job { server: usize, process_number: u64, job: u64 },
     /// A durable step outside the engine is done.
     Acted { server: usize, process_number: u64, action: Box<Action> },
+    /// A duty goes on, after an outcome or else after a tick.
+    Duty { server: usize, process_number: u64, duty: u64, wakes: bool },
     /// The next fault.
     Fault,
     /// A fault ends.

@@ -24,7 +24,8 @@ usage: cargo run -p clockwise-sim --example sim --
                  or defaults-races;
                  batches-healthy, batches-three, batches-five, batches-layout, batches-deletes, batches-storm
                  or batches-members;
-                 commands-healthy, commands-three, commands-five, commands-slow or commands-members;
+                 commands-healthy, commands-three, commands-five, commands-slow, commands-members
+                 or commands-across;
                  namespaces-healthy, namespaces-three, namespaces-five, namespaces-members,
                  namespaces-moves, namespaces-calm-moves, namespaces-storm,
                  namespaces-leases or namespaces-frozen;

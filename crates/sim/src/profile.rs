@@ -190,7 +190,10 @@ impl RunPlan {
             // Each clock is at most this far off, so two clocks are at most 500 ms apart.
             skew_us: if chance(&mut rng, 700) || profile == Profile::Clock { 250_000 } else { 1_000 },
             beyond_per_mille: match profile {
-                Profile::Clock | Profile::NamespacesThree | Profile::NamespacesFive => 300,
+                Profile::Clock
+                | Profile::CommandsAcross
+                | Profile::NamespacesThree
+                | Profile::NamespacesFive => 300,
                 Profile::Storm => 50,
                 _ => 0,
             },

@@ -4,6 +4,7 @@
 mod api;
 mod applications;
 pub mod buses;
+mod duties;
 mod effects;
 mod faults;
 mod final_checks;
@@ -14,12 +15,12 @@ mod links;
 pub mod namespaces;
 mod overload;
 mod reach;
-mod renames;
 mod retry;
 mod run_clients;
 mod setup;
 mod sweep;
 mod target_layouts;
+mod unfinished;
 
 use crate::{
     apps::{Applications, Users},
@@ -42,6 +43,7 @@ use clockwise_core::{
     shard::LinkState,
 };
 use clockwise_wire::peer::cluster_tag;
+use duties::Duties;
 use fastrand::Rng;
 use std::{collections::VecDeque, sync::Arc};
 
@@ -121,8 +123,7 @@ pub struct World {
     pub wakes: Vec<(usize, bytes::Bytes)>,
     /// Set by a scenario that runs the buses of a namespace.
     pub buses: Option<buses::BusPort>,
-    /// The intents that servers were told to finish.
-    pub unfinished_renames: Vec<(usize, bytes::Bytes)>,
+    duties: Duties,
     /// The verdicts of gossip.
     pub verdicts: Vec<LoggedVerdict>,
     /// The outcomes of the requests of [probes](crate::probes), by ticket.
@@ -173,7 +174,7 @@ impl World {
             inbox: Vec::new(),
             wakes: Vec::new(),
             buses: None,
-            unfinished_renames: Vec::new(),
+            duties: Default::default(),
             verdicts: Vec::new(),
             probed: Vec::new(),
             busy_keys: VecDeque::new(),
@@ -294,6 +295,11 @@ impl World {
             Event::Acted { server, process_number, action } => {
                 if self.alive(server, process_number) {
                     self.acted(server, *action);
+                }
+            }
+            Event::Duty { server, process_number, duty, wakes } => {
+                if self.alive(server, process_number) {
+                    Duties::run(self, server, duty, wakes);
                 }
             }
             Event::Fault => self.next_fault(),
@@ -422,6 +428,7 @@ fn addressee(event: &Event) -> Option<usize> {
         | Event::Tick { server, .. }
         | Event::Synced { server, .. }
         | Event::Job { server, .. }
+        | Event::Duty { server, .. }
         | Event::Acted { server, .. } => Some(*server),
         _ => None,
     }

@@ -4,7 +4,9 @@
 use clockwise_core::bug::Bug;
 use clockwise_sim::{
     Profile, RunOptions,
-    catch::{BY_SCENARIO, OF_COMMANDS, OF_NAMESPACES, OF_PROBES, catch, median, profile_against},
+    catch::{
+        BY_SCENARIO, OF_COMMANDS, OF_NAMESPACES, OF_PROBES, OF_TRANSACTIONS, catch, median, profile_against,
+    },
     run,
 };
 use std::{io::Write, sync::Mutex};
@@ -215,6 +217,15 @@ fn seeds_find_the_mistakes_of_offers() {
 }
 
 #[test]
+#[ignore = "long: runs seeds until one finds each bug"]
+fn seeds_find_the_mistakes_of_transactions_across_slots() {
+    for bug in OF_TRANSACTIONS {
+        let found = catch(bug, 1).unwrap_or_else(|| panic!("{bug:?}: no seed finds it")).report;
+        println!("{bug:?}: seed {}, by {}", found.seed, found.violations[0].checker);
+    }
+}
+
+#[test]
 fn the_checker_of_eviction_finds_bugs() {
     Bug::OF_EVICTION.into_iter().for_each(|bug| catch_by_checker(bug, "eviction"));
 }
@@ -238,8 +249,7 @@ fn the_checkers_of_batches_find_bugs() {
 #[test]
 #[ignore = "long: runs seeds until one finds each bug"]
 fn the_checkers_of_commands_find_bugs() {
-    let checkers: [_; OF_COMMANDS.len()] =
-        ["drain", "chased-rename", "watch", "jobs", "jobs", "derived", "not-applied"];
+    let checkers: [_; OF_COMMANDS.len()] = ["jobs", "not-applied"];
     for (bug, checker) in OF_COMMANDS.into_iter().zip(checkers) {
         catch_by_checker(bug, checker);
     }

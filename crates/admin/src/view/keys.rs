@@ -125,6 +125,22 @@ pub struct FoundKeyView {
     pub values: u32,
     /// The time to live of the value that `GET` returns. `None`: the value does not expire.
     pub ttl_ms: Option<u64>,
+    /// If the key has a lock, the other fields describe the value before it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lock: Option<LockView>,
+}
+
+/// The transaction across slots that has locked a key.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+pub struct LockView {
+    /// The id of its attempt, in hexadecimal.
+    pub transaction: String,
+    /// The time since its first attempt began.
+    pub age_ms: u64,
+    /// The slot that decides it.
+    pub primary_slot: u16,
+    /// The owners of that slot. The lock stays until a majority of them answers.
+    pub primary_owners: Vec<String>,
 }
 
 #[cfg(test)]

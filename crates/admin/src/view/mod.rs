@@ -17,7 +17,6 @@ mod settings;
 mod status;
 mod tls;
 mod usage;
-mod weakening;
 
 pub use change::{ChangeView, PartView, WorkView};
 pub use collection::{CollectionView, Element, is_text};
@@ -25,7 +24,9 @@ pub use encryption::{EncryptionView, LinksView};
 pub use history::{Durations, EventKind, EventView, FlushClient, FlushView, HistoryView, SampleView};
 pub(crate) use identity::Mismatch;
 pub use identity::{Capacity, Identified, ServerAddresses};
-pub use keys::{FoundKeyView, FoundKeysView, HotKeyView, HotKeysView, KeyName, PlacedKey, Unanswered};
+pub use keys::{
+    FoundKeyView, FoundKeysView, HotKeyView, HotKeysView, KeyName, LockView, PlacedKey, Unanswered,
+};
 pub use metrics::{
     AuditCounts, CommandCounts, HistogramSnapshot, MetricGroup, MetricsSnapshot, Numbers, Rates,
     ShardNumbers, Traffic,
@@ -40,4 +41,3 @@ pub use status::{
 };
 pub use tls::TlsView;
 pub use usage::NamespaceUsage;
-pub use weakening::{WeakenedClient, WeakeningView};

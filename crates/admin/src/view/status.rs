@@ -54,8 +54,6 @@ pub struct StatusView {
     pub password_file_changed: bool,
     /// When the server was last told of a good backup, in milliseconds since 1970; `null` if never.
     pub last_backup_ms: Option<u64>,
-    /// The kinds of commands that have run with a weaker guarantee than in Redis.
-    pub weakenings: Vec<super::WeakeningView>,
     /// Its part of the use of namespaces. Those of which it has seen neither keys nor commands are left out.
     pub namespaces: Vec<NamespaceUsage>,
     /// The slots of all namespaces, also of removed ones whose keys are not deleted yet.

@@ -109,7 +109,6 @@ impl Executor<'_> {
             Change::IfUnchanged { .. } | Change::IfUnwritten(_) | Change::IfResultsFit { .. } => {
                 Ok(ChangeResult::Conflict)
             }
-            Change::MoveTo { to, note } => self.move_to(key, &to, note).map(|moved| integer(moved).into()),
             Change::Overwrite { value, expiry } => {
                 let expires_ms = expiry.map(|expiry| expiry.at_ms(self.own.wall_ms()));
                 self.slot.overwrite(key, value.clone().map(|value| Entry::string(value, expires_ms)));
@@ -197,7 +196,6 @@ impl Executor<'_> {
                 }
                 mut command => {
                     command.enter(database_of(key));
-                    self.has_pieces = true;
                     self.command(command)
                 }
             },
@@ -226,7 +224,7 @@ impl Executor<'_> {
                     values.iter().map(|value| if let Reply::Bulk(bytes) = value { bytes.len() } else { 0 });
                 // One key may be named many times, and the result would copy its value each time.
                 if self.run.is_some() && bytes.sum::<usize>() > self.slot.limits().change_bytes {
-                    return Err(Abort::ReplyTooLarge);
+                    return Err(Abort::Exceeds(Exceeded::ReplyBytes(self.slot.limits().change_bytes)));
                 }
                 Reply::Array(values)
             }
@@ -278,13 +276,12 @@ impl Executor<'_> {
         if changes.len() > crate::limits::LONG_RUN_COMMANDS.get() {
             self.slot.ask_for_time().map_err(Abort::Fault)?;
         }
-        self.has_pieces |= changes.iter().any(|change| change.target().0.is_some());
         self.slot.keeps_trees.set(true);
         let mut others = Vec::new();
         // A command reports a key that it may not use in its own turn.
         let is_usable = |named: &Bytes| named != key && self.slot.contains(named);
         for change in &changes {
-            named_keys(key, change, &mut |named, _| {
+            named_keys(key, change, &mut |named| {
                 if is_usable(named) {
                     others.push(named.clone());
                 }
@@ -313,10 +310,6 @@ impl Executor<'_> {
                 Err(Abort::Siblings) => error(HAS_SIBLINGS).into(),
                 result => result?,
             };
-            // An unfinished search, behind the comparisons of `WATCH`.
-            if matches!(result, ChangeResult::TooLarge(_)) {
-                return if results.is_empty() { Ok(result) } else { Err(Abort::Fault(Fault::TooLarge)) };
-            }
             result_bytes += ENCODING_BYTES + result.value_bytes();
             if result_bytes > fitting_bytes && !may_end_early {
                 return Err(Abort::ResultsFit(results.len()));
@@ -324,7 +317,7 @@ impl Executor<'_> {
             self.limit_work()?;
             let most_bytes = self.slot.limits().change_bytes;
             if result_bytes > most_bytes {
-                return Err(Abort::TooLarge(Exceeded::ReplyBytes(most_bytes)));
+                return Err(Abort::Exceeds(Exceeded::ReplyBytes(most_bytes)));
             }
             results.push(match result {
                 // An item would keep its whole collection in memory, and each write makes a new one.

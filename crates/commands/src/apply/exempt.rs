@@ -1,6 +1,6 @@
 //! Which changes may go on in a full namespace although they add a little.
 
-use crate::{Change, Flag, change::piece::without_envelope, table::resolve};
+use crate::{Change, Flag, table::resolve, without_envelope};
 use bytes::Bytes;
 
 impl Change {

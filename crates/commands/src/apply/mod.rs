@@ -4,11 +4,11 @@ mod executor;
 mod exempt;
 mod key_uses;
 mod listed;
+mod locks;
 mod messages;
 mod notifications;
 mod one_slot;
 mod paged;
-mod piece;
 mod script;
 mod script_state;
 mod several;
@@ -24,20 +24,21 @@ mod slot_tests;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use key_uses::{database_of, named_keys};
+pub(crate) use key_uses::database_of;
+pub(crate) use one_slot::crosses_slots;
 pub use script::ScriptRefusal;
 pub use script_state::{RunScript, ScriptEnd, ScriptState, no_scripts};
 
 use crate::{
     Change, ChangeResult, Draft, Exceeded, Fault, ListingQuery, PagedChange, SlotDraft,
-    change::{ChangeRefusal, preview::Preview},
+    change::{lock_step::LockStep, preview::Preview},
     cw::fetch_load::LOAD_LOST,
     limits::{ChangeLimits, ENCODING_BYTES},
     reply::HAS_SIBLINGS,
     slot_draft::ChangeScope,
     table::resolve,
 };
-use alloc::{boxed::Box, format, vec::Vec};
+use alloc::{boxed::Box, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
     changes::change::{Changed, Conditions, Effect, READ_ONLY, Target},
@@ -60,11 +61,11 @@ fn apply_decoded(
     conditions: Conditions,
     run: RunScript,
 ) -> Changed {
-    let is_script = matches!(decoded, Change::Eval(_));
+    let is_indivisible = matches!(decoded, Change::Eval(_) | Change::Transaction(_));
     let (result, effect, others, messages) = decoded.run(target, conditions, run).unwrap_or_else(|abort| {
         let result = match abort {
             Abort::NeedsListing(query) => ask_for_listing(change, &query),
-            abort if is_script => abort.result(None),
+            abort if is_indivisible => abort.result(None),
             abort => abort.result(Some(change)),
         };
         (result, Effect::None, Vec::new(), Messages::default())
@@ -92,7 +93,7 @@ fn ask_for_listing(change: &Bytes, query: &ListingQuery) -> ChangeResult {
     }
 }
 
-/// Bytes that are no change are a numbered write, a read or a piece in its envelope.
+/// Bytes that are no change are a numbered write, a read or a step of a transaction across slots, in its envelope.
 #[inline(never)]
 fn apply_envelope(bytes: &Bytes, target: Target<'_>, conditions: Conditions, run: RunScript) -> Changed {
     if let Some((attempt, change)) = crate::change::numbered::Attempt::open(bytes) {
@@ -119,9 +120,9 @@ fn apply_envelope(bytes: &Bytes, target: Target<'_>, conditions: Conditions, run
             return apply_decoded(decoded, &change, target, conditions, run);
         }
     }
-    match crate::change::piece::open(bytes) {
+    match LockStep::decode(bytes) {
         Some(opened) => {
-            piece::apply(opened, target, conditions, &|change, target| apply(change, target, conditions, run))
+            locks::apply(opened, target, conditions, &|change, target| apply(change, target, conditions, run))
         }
         None => Changed::new(Effect::None, Abort::UnknownCommand.result(None).encode()),
     }
@@ -134,10 +135,6 @@ enum Abort {
     UnknownCommand,
     /// The change exceeds a limit of a batch.
     Exceeds(Exceeded),
-    /// A transaction writes or answers more than the limits allow.
-    TooLarge(Exceeded),
-    /// One command answers more than a result may hold.
-    ReplyTooLarge,
     /// Only so many results meet [`Change::IfResultsFit`].
     ResultsFit(usize),
     /// The change cannot be a batch.
@@ -151,11 +148,10 @@ enum Abort {
 }
 
 impl Abort {
-    /// `divisible`: the encoded change, if the client's server may be able to divide it.
+    /// `divisible`: the encoded change, if the client's server may be able to run it in steps.
     #[cold]
     fn result(self, divisible: Option<&Bytes>) -> ChangeResult {
         let limits = ChangeLimits::get();
-        let answers = limits.change_bytes >> 20;
         let text = match self {
             Abort::UnknownCommand => "ERR the server that changes this key does not know the command".into(),
             Abort::NeedsListing(_) => {
@@ -166,13 +162,6 @@ impl Abort {
             Abort::Siblings => HAS_SIBLINGS.into(),
             Abort::Fault(fault) => fault.text().into(),
             Abort::Exceeds(limit) => limit.text(),
-            Abort::TooLarge(limit) => {
-                let what = ChangeRefusal::TooManyBytes.text();
-                format!("{what} (it may {}); nothing was applied", limit.allowance())
-            }
-            Abort::ReplyTooLarge => {
-                format!("ERR the reply of a write may have at most {answers} MiB; nothing was applied")
-            }
         };
         match (self, divisible.filter(|change| change.len() <= limits.echo_bytes())) {
             (Abort::Exceeds(_) | Abort::Fault(Fault::TooLarge), Some(change)) => {
@@ -201,18 +190,9 @@ impl Change {
             ChangeResult::Resp3(bytes) | ChangeResult::Pairs(bytes) | ChangeResult::Streams(bytes)
                 if bytes.len() + ENCODING_BYTES > slot.limits().change_bytes =>
             {
-                Err(Abort::ReplyTooLarge)
+                Err(Abort::Exceeds(Exceeded::ReplyBytes(slot.limits().change_bytes)))
             }
             result => Ok(result),
-        });
-        let is_paged =
-            || [target.old, executor.own.entry()].into_iter().flatten().any(|it| generation_of(it).is_some());
-        let result = result.map_err(|abort| match abort {
-            Abort::TooLarge(limit) if executor.has_pieces || is_paged() => Abort::Exceeds(limit),
-            Abort::ReplyTooLarge if executor.has_pieces || is_paged() => {
-                Abort::Exceeds(Exceeded::ReplyBytes(slot.limits().change_bytes))
-            }
-            abort => abort,
         })?;
         let Executor { own, messages, popped_expiry, .. } = executor;
         let result = match (result, popped_expiry) {
@@ -229,7 +209,6 @@ impl Change {
         match self {
             Change::Command(_) => ChangeScope::Write,
             Change::Paged(paged) => match &**paged {
-                PagedChange::Remove { .. } => ChangeScope::Piece,
                 PagedChange::Select { .. } => ChangeScope::Read,
                 // Snapshots of several keys would not be from one moment.
                 PagedChange::Read { args, .. }

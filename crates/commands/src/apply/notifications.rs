@@ -87,9 +87,7 @@ impl Notifier {
             }
             Change::Paged(paged) => {
                 return match &**paged {
-                    PagedChange::Search { args, .. } | PagedChange::Remove { args, .. } => {
-                        Notifier::of_command(args)
-                    }
+                    PagedChange::Search { args, .. } => Notifier::of_command(args),
                     PagedChange::Adopt { .. } => {
                         Some(Notifier::new(KeyEvent::Store("restore"), EventClass::Generic))
                     }

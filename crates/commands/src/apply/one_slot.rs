@@ -7,17 +7,14 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_core::{protocol::request::Level, records::slot::Slot};
-use clockwise_wire::{
-    error::WireError,
-    resp::{Args, Reply},
-};
+use clockwise_wire::{error::WireError, resp::Args};
 
 const NO_CAUSAL_COMMANDS: &str = "ERR a namespace has no causal commands, because a majority decides each write and there are no siblings: use GET, SET and WATCH";
 const NO_WEAK_LEVELS: &str =
     "ERR a namespace has no level below quorum:strict, because all its commands have one order";
 
 /// Whether keys are in more than one slot.
-fn crosses_slots<'a>(keys: impl IntoIterator<Item = &'a Bytes>) -> bool {
+pub(crate) fn crosses_slots<'a>(keys: impl IntoIterator<Item = &'a Bytes>) -> bool {
     let mut slots = keys.into_iter().map(|key| Slot::of(key));
     slots.next().is_some_and(|first| slots.any(|slot| slot != first))
 }
@@ -101,10 +98,6 @@ impl Call {
     /// What a transaction queues in place of a command with wrong arguments: Redis reports such errors in the reply to `EXEC`.
     pub fn failed(error: &WireError) -> Call {
         Call { spec: &connection::EXEC, command: Command::Reply(error.into()) }
-    }
-
-    pub(crate) fn has_failed(&self) -> bool {
-        matches!(self.command, Command::Reply(Reply::Error(_)))
     }
 
     /// The key and the change of a command that is one request, and can be a part of a transaction.

@@ -5,12 +5,11 @@ use crate::{
     Call, Change, ChangeResult, Command, Draft, Exceeded, Fault, PagedChange, SetReply, SlotDraft, Steps,
     args::is,
     collection::{Root, SearchCursor, SearchStep, WhichTree, page_entry},
-    command::Handler,
     cw::fetch_load::{LOAD_LOST, fetch_pages},
     limits::{LOAD_EXPIRY_MS, SEARCH_BYTES, UNRESERVED_BYTES},
     reply::{error, integer, memory_bytes, ok},
     strings,
-    table::{list_search_of, resolve},
+    table::list_search_of,
 };
 use alloc::vec::Vec;
 use bytes::Bytes;
@@ -63,15 +62,6 @@ pub(super) fn apply(
             reply
         }
         PagedChange::Select { args } => return select(executor, key, &args),
-        PagedChange::Remove { limit, args } => {
-            let Ok(Handler::Write(remove)) = resolve(&args).map(|spec| spec.handler) else {
-                return Err(Abort::UnknownCommand);
-            };
-            executor.on(key, |draft| {
-                *draft = core::mem::take(draft).with_removal_limit(limit as usize);
-                remove(&args, draft)
-            })?
-        }
         PagedChange::Fetch { generation, known_changes, wanted, tree } => executor.read(key, |draft| {
             fetch_pages(draft.entry(), slot, (generation, known_changes), tree, &wanted)
         })?,

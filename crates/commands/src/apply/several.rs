@@ -4,13 +4,13 @@ use super::{Abort, key_uses::database_of, siblings::ValueUse, state::Executor, v
 use crate::{
     Change, ChangeResult, Draft, Exceeded, Fault, Rename, Step, StepOutcome, Steps,
     collection::{Collection, ValueType, needs_pages, segments},
-    compound::{Extent, SAME_KEY, rename::NO_SUCH_KEY, restore::check_long_string},
+    compound::{Extent, SAME_KEY, restore::check_long_string},
     items::moves::Move,
     limits::{COPIED_BYTES_PER_WORK, PORTION_WORK, SCRIPT_STEP_WORK, UNPAGED_BYTES},
-    reply::{error, integer, ok},
+    reply::{error, integer},
     string_value::StringReader,
 };
-use alloc::{boxed::Box, vec::Vec};
+use alloc::vec::Vec;
 use bytes::Bytes;
 use clockwise_core::{
     Knob,
@@ -65,9 +65,9 @@ impl Executor<'_> {
                     Err(abort) => return Err(abort),
                 },
                 _ if self.slot.fault().is_some() => return Err(self.fault()),
-                Step::Change(key, change) => StepOutcome::Changed(self.write(&key, unconditional(change))?),
+                Step::Change(key, change) => StepOutcome::Changed(self.write(&key, change)?),
                 Step::Pause if !is_script && self.pauses == most_pauses => {
-                    return Err(Abort::TooLarge(Exceeded::Comparisons(
+                    return Err(Abort::Exceeds(Exceeded::Comparisons(
                         (most_pauses + 1) * PORTION_WORK.get(),
                     )));
                 }
@@ -93,7 +93,7 @@ impl Executor<'_> {
                 reply @ (Reply::Integer(1) | Reply::Simple(_)) => split(draft).map(|()| reply),
                 refusal => Ok(refusal),
             })?;
-        stored.map(ChangeResult::from).map_err(|_| Abort::TooLarge(Exceeded::WrittenBytes(UNPAGED_BYTES)))
+        stored.map(ChangeResult::from).map_err(|_| Abort::Exceeds(Exceeded::WrittenBytes(UNPAGED_BYTES)))
     }
 
     /// `RENAME`, `RENAMENX` and `MOVE`. The pages of a large collection stay where they are.
@@ -102,31 +102,16 @@ impl Executor<'_> {
         if database.is_some() && from == to {
             return Ok(error(SAME_KEY));
         }
-        let done = |moved: bool| if *only_new { integer(moved) } else { ok() };
         let Some(entry) = self.on(from, |draft| draft.entry().cloned())? else {
-            return Ok(if database.is_some() { done(false) } else { error(NO_SUCH_KEY) });
+            return Ok(rename.without_source());
         };
         if from == to || *only_new && self.on_for(to, ValueUse::Test, |draft| draft.exists())? {
-            return Ok(done(false));
+            return Ok(rename.reply(false));
         }
         self.on(from, |draft| draft.delete())?;
         self.on_for(to, ValueUse::Replace, |draft| draft.adopt(entry))?
             .map_err(|_| Abort::Fault(Fault::OtherSlot))?;
-        Ok(done(true))
-    }
-
-    /// [`Change::MoveTo`].
-    pub(super) fn move_to(
-        &mut self,
-        from: &Bytes,
-        to: &Bytes,
-        note: Option<Box<(Bytes, Bytes)>>,
-    ) -> Result<bool, Abort> {
-        let is_moved = self.rename(&Rename::new(from.clone(), to.clone(), true))? == integer(true);
-        if is_moved && let Some(note) = note {
-            self.on(&note.0, |draft| draft.set(note.1.clone(), None))?;
-        }
-        Ok(is_moved)
+        Ok(rename.reply(true))
     }
 
     /// Moves an element or a member to another key, with the checks of Redis in their order.
@@ -203,14 +188,4 @@ fn split(draft: &mut Draft) -> Result<(), WireError> {
         .and_then(Collection::of)
         .filter(needs_pages)
         .map_or(Ok(()), |collection| draft.store(collection))
-}
-
-/// A write without its comparison: nobody can write between the steps of one change.
-fn unconditional(change: Change) -> Change {
-    match change {
-        Change::Transaction(mut changes) if matches!(changes[..], [Change::IfUnchanged { .. }, _]) => {
-            changes.swap_remove(1)
-        }
-        change => change,
-    }
 }

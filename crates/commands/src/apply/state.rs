@@ -19,8 +19,6 @@ pub(super) struct Executor<'a> {
     pub(super) run: Option<RunScript>,
     /// How often commands with steps have asked for a pause.
     pub(super) pauses: usize,
-    /// The change has a command on several keys, so the client's server can run it in pieces.
-    pub(super) has_pieces: bool,
     /// The last command was a move whose destination has the wrong type.
     pub(super) has_wrong_destination: bool,
     /// The expiry that the key of the last blocking pop had.
@@ -39,7 +37,6 @@ impl<'a> Executor<'a> {
             own: own.in_slot(slot, slot.anchor()),
             run,
             pauses: 0,
-            has_pieces: false,
             has_wrong_destination: false,
             popped_expiry: None,
             messages: Messages::default(),
@@ -144,7 +141,7 @@ impl<'a> Executor<'a> {
     /// Fails if the commands so far have done too much work.
     pub(super) fn limit_work(&self) -> Result<(), Abort> {
         if self.own.work() > self.slot.limits().work {
-            Err(Abort::TooLarge(Exceeded::Work(self.slot.limits().work)))
+            Err(Abort::Exceeds(Exceeded::Work(self.slot.limits().work)))
         } else {
             Ok(())
         }

@@ -9,7 +9,7 @@ use crate::{
     table::tests::call,
     *,
 };
-use alloc::{string::String, vec};
+use alloc::{format, string::String, vec};
 use clockwise_core::changes::change::Entry;
 use clockwise_core::limits::STRING_BYTES;
 use clockwise_wire::resp::{Args, Reply};
@@ -150,13 +150,14 @@ fn every_read_joins_a_transaction() {
 }
 
 #[test]
-fn reads_that_would_make_a_change_too_large_stay_apart() {
+fn a_transaction_may_have_as_many_commands_as_the_limit_says() {
     let lines = |read, times| [vec!["incr k"], vec![read; times]].concat();
     crate::limits::ARE_SMALL.set(true);
     let env = Environment::with_defaults(0);
     let commands = env.limits().commands;
     assert!(atomic_in(&lines("getbit k 7", commands - 1), env).is_some());
-    assert_eq!(atomic_in(&lines("getbit k 7", commands), env), None);
+    let reply = Store::default().exec(Watched::new(), &lines("getbit k 7", commands), |_, _| {});
+    assert_eq!(words(&reply), Exceeded::Commands(commands).text());
 }
 
 #[test]
@@ -288,5 +289,6 @@ fn what_would_take_too_long_is_refused_as_a_whole() {
         );
     }
     let sets = vec![format!("set k {}", "x".repeat(long.len())); 5];
-    assert_eq!(words(&Store::default().exec(Watched::new(), &sets, |_, _| {})), "OK OK OK OK OK");
+    let mut store = Store { has_large_limits: true, ..Store::default() };
+    assert_eq!(words(&store.exec(Watched::new(), &sets, |_, _| {})), "OK OK OK OK OK");
 }

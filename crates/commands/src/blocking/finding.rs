@@ -37,9 +37,12 @@ impl PopFinding {
                 PopFinding::OtherType
             }
             Ok(Answer::Result(result)) if !result.is_error() => PopFinding::Elements,
-            Err(Failure::Rejected(Rejected::NoQuorum { .. } | Rejected::Overloaded | Rejected::NotReady)) => {
-                PopFinding::Refused
-            }
+            Err(
+                Failure::Rejected(
+                    Rejected::NoQuorum { .. } | Rejected::Overloaded | Rejected::NotReady | Rejected::Locked,
+                )
+                | Failure::Blocked(_),
+            ) => PopFinding::Refused,
             _ => PopFinding::Failed,
         }
     }

@@ -48,7 +48,6 @@ const fn move_row(name: &'static str) -> CommandSpec {
 const COST: &str = "O(K+N) for K keys, and N bytes in the key that has elements";
 
 pub(crate) static BLPOP: CommandSpec = list_row("blpop", &[Blocking])
-    .split(Division::Never)
     .args(-3, "key [key ...] timeout")
     .docs("2.0.0", "Removes the first element of the first list that has one, or waits for one")
     .key_range(1, -2, 1)
@@ -56,7 +55,6 @@ pub(crate) static BLPOP: CommandSpec = list_row("blpop", &[Blocking])
     .event(KeyEvent::OnChange("lpop"));
 
 pub(crate) static BRPOP: CommandSpec = list_row("brpop", &[Blocking])
-    .split(Division::Never)
     .args(-3, "key [key ...] timeout")
     .docs("2.0.0", "Removes the last element of the first list that has one, or waits for one")
     .key_range(1, -2, 1)
@@ -64,7 +62,6 @@ pub(crate) static BRPOP: CommandSpec = list_row("brpop", &[Blocking])
     .event(KeyEvent::OnChange("rpop"));
 
 pub(crate) static BZPOPMIN: CommandSpec = sorted_row("bzpopmin", &[Blocking, Fast])
-    .split(Division::Never)
     .args(-3, "key [key ...] timeout")
     .docs("5.0.0", "Removes the lowest member of the first sorted set that has one, or waits for one")
     .key_range(1, -2, 1)
@@ -72,7 +69,6 @@ pub(crate) static BZPOPMIN: CommandSpec = sorted_row("bzpopmin", &[Blocking, Fas
     .event(KeyEvent::OnChange("zpopmin"));
 
 pub(crate) static BZPOPMAX: CommandSpec = sorted_row("bzpopmax", &[Blocking, Fast])
-    .split(Division::Never)
     .args(-3, "key [key ...] timeout")
     .docs("5.0.0", "Removes the highest member of the first sorted set that has one, or waits for one")
     .key_range(1, -2, 1)
@@ -80,7 +76,6 @@ pub(crate) static BZPOPMAX: CommandSpec = sorted_row("bzpopmax", &[Blocking, Fas
     .event(KeyEvent::OnChange("zpopmax"));
 
 pub(crate) static LMPOP: CommandSpec = list_row("lmpop", &[MovableKeys])
-    .split(Division::Pop { arguments: 6 })
     .args(-4, "numkeys key [key ...] LEFT|RIGHT [COUNT count]")
     .docs("7.0.0", "Removes elements from the first list that has some")
     .key_range(0, 0, 0)
@@ -89,7 +84,6 @@ pub(crate) static LMPOP: CommandSpec = list_row("lmpop", &[MovableKeys])
     .event(KeyEvent::Pop);
 
 pub(crate) static BLMPOP: CommandSpec = list_row("blmpop", &[Blocking, MovableKeys])
-    .split(Division::Pop { arguments: 7 })
     .args(-5, "timeout numkeys key [key ...] LEFT|RIGHT [COUNT count]")
     .docs("7.0.0", "Removes elements from the first list that has some, or waits for some")
     .key_range(0, 0, 0)
@@ -98,7 +92,6 @@ pub(crate) static BLMPOP: CommandSpec = list_row("blmpop", &[Blocking, MovableKe
     .event(KeyEvent::Pop);
 
 pub(crate) static ZMPOP: CommandSpec = sorted_row("zmpop", &[MovableKeys])
-    .split(Division::Pop { arguments: 6 })
     .args(-4, "numkeys key [key ...] MIN|MAX [COUNT count]")
     .docs("7.0.0", "Removes members from the first sorted set that has some")
     .key_range(0, 0, 0)
@@ -107,7 +100,6 @@ pub(crate) static ZMPOP: CommandSpec = sorted_row("zmpop", &[MovableKeys])
     .event(KeyEvent::Pop);
 
 pub(crate) static BZMPOP: CommandSpec = sorted_row("bzmpop", &[Blocking, MovableKeys])
-    .split(Division::Pop { arguments: 7 })
     .args(-5, "timeout numkeys key [key ...] MIN|MAX [COUNT count]")
     .docs("7.0.0", "Removes members from the first sorted set that has some, or waits for some")
     .key_range(0, 0, 0)
@@ -116,20 +108,18 @@ pub(crate) static BZMPOP: CommandSpec = sorted_row("bzmpop", &[Blocking, Movable
     .event(KeyEvent::Pop);
 
 pub(crate) static BLMOVE: CommandSpec = move_row("blmove")
-    .split(Division::Never)
-    .hands_over(HandOver::Always)
+    .enqueues()
     .moves(MoveKind::NamedEnds)
     .args(6, "source destination LEFT|RIGHT LEFT|RIGHT timeout")
-    .docs("6.2.0", "Like LMOVE, but waits for an element; both keys must be in one slot")
+    .docs("6.2.0", "Like LMOVE, but waits for an element")
     .parse(|args| parse_move(args, side_at(args, 3, LIST_SIDES)?, side_at(args, 4, LIST_SIDES)?))
     .event(KeyEvent::Move);
 
 pub(crate) static BRPOPLPUSH: CommandSpec = move_row("brpoplpush")
-    .split(Division::Never)
-    .hands_over(HandOver::Always)
+    .enqueues()
     .moves(MoveKind::TailToHead)
     .args(4, "source destination timeout")
-    .docs("2.2.0", "Like RPOPLPUSH, but waits for an element; both keys must be in one slot")
+    .docs("2.2.0", "Like RPOPLPUSH, but waits for an element")
     .parse(|args| parse_move(args, Side::Right, Side::Left))
     .event(KeyEvent::Move);
 

@@ -5,9 +5,9 @@
 
 mod codec;
 mod last_replies;
+pub(crate) mod lock_step;
 pub(crate) mod numbered;
 mod paged;
-pub(crate) mod piece;
 pub(crate) mod preview;
 mod publication;
 mod refusal;
@@ -144,9 +144,6 @@ pub enum Change {
     /// A plain `SET`, or without a value a plain `DEL`, beside other commands. Like a plain write, it wins over earlier plain writes that
     /// no owner has yet.
     Overwrite { value: Option<Bytes>, expiry: Option<Expiry> },
-    /// Moves the value with its expiry to a stored key of the slot that has none, and answers 1 if it did. A move also stores the
-    /// `note`: a stored key of the slot, and its value.
-    MoveTo { to: Bytes, note: Option<Box<(Bytes, Bytes)>> },
 }
 
 impl From<PagedChange> for Change {
@@ -155,20 +152,18 @@ impl From<PagedChange> for Change {
     }
 }
 
-/// What a command does with a key that it names.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct KeyUse {
-    /// The client or another key gets data of this key.
-    pub(crate) reads: bool,
-    /// The command may write this key or another one.
-    pub(crate) writes: bool,
-    /// The command may use further keys of the slot.
-    pub(crate) has_unnamed_keys: bool,
-    pub(crate) is_script: bool,
+/// An encoded change or result without the envelope of a numbered write, a prepare or a read, if it has one.
+pub fn without_envelope(bytes: &Bytes) -> Bytes {
+    if let Some((_, change)) = numbered::Attempt::open(bytes) {
+        change
+    } else if let Some((_, result)) = preview::references(bytes) {
+        result
+    } else if let Some((_, lock_step::LockStep::Prepare(prepare))) = lock_step::LockStep::decode(bytes) {
+        prepare.change
+    } else {
+        bytes.slice(usize::from(bytes.first() == Some(&clockwise_core::changes::change::READ_ONLY))..)
+    }
 }
-
-/// Visits the stored keys that a change of a key names. It needs the table of commands, so earlier modules get it as a pointer.
-pub(crate) type NamedKeys = fn(&Bytes, &Change, &mut dyn FnMut(&Bytes, KeyUse));
 
 /// A command of a script that its user may not run.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -263,9 +258,6 @@ impl Change {
             Change::IfUnwritten(_) => WatchedState::BYTES,
             Change::Paged(paged) => paged.encoded_bytes(),
             Change::Overwrite { value, .. } => value.as_ref().map_or(0, Bytes::len),
-            Change::MoveTo { to, note } => {
-                to.len() + note.as_ref().map_or(0, |note| note.0.len() + note.1.len())
-            }
             Change::On { key, change } => key.len() + change.value_bytes(),
             Change::Eval(script) => {
                 let rights = script.rights.as_deref();
@@ -406,7 +398,7 @@ pub enum ChangeResult {
 /// A change that has exceeded a limit.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Oversized {
-    /// The encoded change, which the client's server may run in pieces.
+    /// The encoded change, which the client's server may run in steps.
     pub change: Bytes,
     /// What the client gets otherwise.
     pub error: Bytes,

@@ -26,9 +26,6 @@ pub enum PagedChange {
     Load { root: Bytes, is_first: bool, pages: Vec<(u64, Bytes)> },
     /// Like [`Change::Put`](crate::Change::Put), for the root under a temporary key.
     Adopt { temporary: Bytes, expiry: Option<Expiry>, only_if: Option<bool>, reply: SetReply },
-    /// `LTRIM` or `ZREMRANGEBY…` [with a limit](crate::Draft::with_removal_limit) on the items that it removes, or a piece of
-    /// another write, which ignores the limit.
-    Remove { limit: u32, args: Args },
     /// `LPOS`, `LREM` or `LINSERT`, which searches about `budget_bytes` beyond what `cursor` knows. If that is not enough, nothing is
     /// applied, and the result is [`TooLarge`](crate::ChangeResult::TooLarge) with this change and a later cursor.
     Search { budget_bytes: u32, args: Args, cursor: SearchCursor },
@@ -42,9 +39,9 @@ impl PagedChange {
     /// At least the length of the encoding.
     pub(super) fn encoded_bytes(&self) -> usize {
         32 + match self {
-            PagedChange::Read { args, .. }
-            | PagedChange::Remove { args, .. }
-            | PagedChange::Select { args } => args.iter().map(|arg| arg.len() + 4).sum(),
+            PagedChange::Read { args, .. } | PagedChange::Select { args } => {
+                args.iter().map(|arg| arg.len() + 4).sum()
+            }
             PagedChange::Search { args, cursor, .. } => {
                 let pairs = 2 + cursor.unsearched.len() + cursor.matches.len();
                 args.iter().map(|arg| arg.len() + 4).sum::<usize>() + 20 * pairs

@@ -9,8 +9,6 @@ use clockwise_wire::resp::Reply;
 pub(crate) enum ChangeRefusal {
     /// The change exceeds the limits of a batch.
     TooLarge,
-    /// A transaction on one inline value writes or answers too much.
-    TooManyBytes,
     Damaged,
     /// The key of the request has another type.
     WrongType,
@@ -21,19 +19,24 @@ impl ChangeRefusal {
     pub(crate) fn text(self) -> &'static str {
         match self {
             ChangeRefusal::TooLarge => Exceeded::PREFIX,
-            ChangeRefusal::TooManyBytes => "ERR the transaction writes or answers too many bytes",
             ChangeRefusal::Damaged => Fault::Damaged.text(),
             ChangeRefusal::WrongType => WRONG_TYPE,
         }
     }
 
+    /// Whether a result says that its command has exceeded a limit.
+    pub(crate) fn is_limit(result: &ChangeResult) -> bool {
+        matches!(result, ChangeResult::TooLarge(_))
+            || matches!(result, ChangeResult::Reply(Reply::Error(text)) if text.starts_with(b"TOOLARGE"))
+    }
+
     pub(crate) fn of(result: &ChangeResult) -> Option<ChangeRefusal> {
-        use ChangeRefusal::{Damaged, TooLarge, TooManyBytes, WrongType};
+        use ChangeRefusal::{Damaged, TooLarge, WrongType};
         match result {
             ChangeResult::TooLarge(_) => Some(TooLarge),
-            ChangeResult::Reply(Reply::Error(text)) => [TooLarge, TooManyBytes, Damaged, WrongType]
-                .into_iter()
-                .find(|it| text.starts_with(it.text().as_bytes())),
+            ChangeResult::Reply(Reply::Error(text)) => {
+                [TooLarge, Damaged, WrongType].into_iter().find(|it| text.starts_with(it.text().as_bytes()))
+            }
             _ => None,
         }
     }

@@ -12,10 +12,7 @@ use super::{
 };
 use crate::{
     Exceeded,
-    limits::{
-        ChangeLimits, OPTIONAL_WHOLE_BYTES, PAGE_BYTES_PER_WORK, REBUILT_BYTES, SCATTERED_PAGES,
-        SCATTERED_PIECE_ITEMS, SCATTERED_PIECE_PAGES,
-    },
+    limits::{ChangeLimits, OPTIONAL_WHOLE_BYTES, PAGE_BYTES_PER_WORK, REBUILT_BYTES},
     slot_draft::{ChangeScope, DecodedTree, Fault, SlotDraft},
 };
 use alloc::{boxed::Box, vec, vec::Vec};
@@ -139,18 +136,7 @@ impl<'a> Tree<'a> {
 
     /// Ends the change if the command may not find, pick or change so many items one by one.
     pub(crate) fn limit_named(&self, count: usize) -> Result<(), WireError> {
-        let most = match self.draft.scope {
-            // The items that a command on a stream names are mostly neighbours.
-            _ if self.root.kind() == ValueType::Stream => self.limits().named_items,
-            ChangeScope::Piece if self.root.pages > SCATTERED_PIECE_PAGES.get() => {
-                SCATTERED_PIECE_ITEMS.get()
-            }
-            ChangeScope::Write if self.root.pages / self.tops.len() > SCATTERED_PAGES.get() => {
-                self.limits().scattered_items
-            }
-            _ => self.limits().named_items,
-        };
-        self.draft.limit(count, most, Exceeded::Items)
+        self.draft.limit(count, self.limits().named_items, Exceeded::Items)
     }
 
     /// Ends the change if the command may not copy so many neighbouring items.
@@ -430,7 +416,7 @@ impl<'a> Tree<'a> {
             .clamp(DETACHED_MEMBERS.get(), 8 * DETACHED_MEMBERS.get());
         let is_scattered = has_names && ranks.len().min(self.root.pages) > most_members;
         let most_bytes = if has_names { DETACHED_MEMBER_BYTES.get() } else { DETACHED_BYTES.get() };
-        if !self.draft.limits().detaches || !is_scattered && self.is_within(&ranks, most_bytes)? {
+        if !is_scattered && self.is_within(&ranks, most_bytes)? {
             return self.splice(ranks, &[]);
         }
         if has_names {
@@ -453,7 +439,7 @@ impl<'a> Tree<'a> {
             .min(self.items_in(REBUILT_BYTES.get()))
             .min(ChangeLimits::SMALL.slice_items / 2);
         let mut is_cheaper = kept.iter().map(Range::len).sum::<usize>() <= most;
-        for ranks in kept.iter().filter(|_| self.draft.limits().detaches) {
+        for ranks in kept {
             is_cheaper = is_cheaper && self.is_within(ranks, REBUILT_BYTES.get())?;
         }
         Ok(is_cheaper)
@@ -503,7 +489,7 @@ impl<'a> Tree<'a> {
     pub(crate) fn discard(mut self, deletes_header: bool) -> Result<(), WireError> {
         let tops = take(&mut self.tops);
         // The batch would read each page that it deletes.
-        let is_long = self.draft.limits().detaches && self.root.stored_bytes() > DETACHED_BYTES.get();
+        let is_long = self.root.stored_bytes() > DETACHED_BYTES.get();
         if is_long || self.root.pages > DELETED_PAGES.get() || self.root.detached.is_some() {
             return Ok(());
         }

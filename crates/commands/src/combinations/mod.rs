@@ -58,7 +58,6 @@ pub(crate) static SDIFF: CommandSpec = reads("sdiff", Group::Set)
     .parse(|args| of_sets(Operation::Difference, Output::Members, args));
 
 pub(crate) static SUNIONSTORE: CommandSpec = stores("sunionstore", Group::Set, &[])
-    .split(Division::Steps)
     .args(-3, "destination key [key ...]")
     .docs("1.0.0", "Stores the members that are in any of the sets, and answers their number")
     .key_range(1, -1, 1)
@@ -66,7 +65,6 @@ pub(crate) static SUNIONSTORE: CommandSpec = stores("sunionstore", Group::Set, &
     .event(KeyEvent::Store("sunionstore"));
 
 pub(crate) static SINTERSTORE: CommandSpec = stores("sinterstore", Group::Set, &[])
-    .split(Division::Steps)
     .args(-3, "destination key [key ...]")
     .docs("1.0.0", "Stores the members that are in all of the sets, and answers their number")
     .key_range(1, -1, 1)
@@ -75,7 +73,6 @@ pub(crate) static SINTERSTORE: CommandSpec = stores("sinterstore", Group::Set, &
     .event(KeyEvent::Store("sinterstore"));
 
 pub(crate) static SDIFFSTORE: CommandSpec = stores("sdiffstore", Group::Set, &[])
-    .split(Division::Steps)
     .args(-3, "destination key [key ...]")
     .docs("1.0.0", "Stores the members of the first set that are in no other, and answers their number")
     .key_range(1, -1, 1)
@@ -108,7 +105,6 @@ pub(crate) static ZINTERCARD: CommandSpec = reads_counted("zintercard", Group::S
     .parse(|args| of_sorted_sets(Operation::Intersection, Output::Count(usize::MAX), args));
 
 pub(crate) static ZUNIONSTORE: CommandSpec = stores("zunionstore", Group::SortedSet, &[MovableKeys])
-    .split(Division::Steps)
     .args(-4, "destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM|MIN|MAX]")
     .docs("2.0.0", "Stores the members that are in any of the sorted sets, and answers their number")
     .counted_keys(2)
@@ -116,7 +112,6 @@ pub(crate) static ZUNIONSTORE: CommandSpec = stores("zunionstore", Group::Sorted
     .event(KeyEvent::Store("zunionstore"));
 
 pub(crate) static ZINTERSTORE: CommandSpec = stores("zinterstore", Group::SortedSet, &[MovableKeys])
-    .split(Division::Steps)
     .args(-4, "destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM|MIN|MAX]")
     .docs("2.0.0", "Stores the members that are in all of the sorted sets, and answers their number")
     .counted_keys(2)
@@ -124,7 +119,6 @@ pub(crate) static ZINTERSTORE: CommandSpec = stores("zinterstore", Group::Sorted
     .event(KeyEvent::Store("zinterstore"));
 
 pub(crate) static ZDIFFSTORE: CommandSpec = stores("zdiffstore", Group::SortedSet, &[MovableKeys])
-    .split(Division::Steps)
     .args(-4, "destination numkeys key [key ...]")
     .docs(
         "6.2.0",
@@ -135,7 +129,6 @@ pub(crate) static ZDIFFSTORE: CommandSpec = stores("zdiffstore", Group::SortedSe
     .event(KeyEvent::Store("zdiffstore"));
 
 pub(crate) static ZRANGESTORE: CommandSpec = stores("zrangestore", Group::SortedSet, &[])
-    .split(Division::Steps)
     .args(-5, "destination key min max [BYSCORE|BYLEX] [REV] [LIMIT offset count]")
     .docs("6.2.0", "Stores the members between two ranks, scores or members, and answers their number")
     .complexity("O(N) for N members in the source")

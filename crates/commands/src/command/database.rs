@@ -36,7 +36,7 @@ impl Command {
     }
 
     /// The keys that a command names before it has begun. The first is in the database of the connection. The destination
-    /// of a move is not among them: it is in the slot of the source.
+    /// of a move within a slot is not among them.
     pub(crate) fn stored_keys(&mut self) -> Vec<Bytes> {
         let mut keys = Vec::new();
         self.visit_keys(|key, _| keys.push(key.clone()));

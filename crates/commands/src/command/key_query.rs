@@ -20,16 +20,18 @@ pub enum KeyReport {
     Siblings,
     /// All keys, page by page.
     Search,
+    /// The keys that transactions across slots have locked, the oldest first.
+    Locked,
 }
 
 impl KeyReport {
     /// All reports.
-    pub const ALL: [KeyReport; 4] =
-        [KeyReport::Hot, KeyReport::Largest, KeyReport::Siblings, KeyReport::Search];
+    pub const ALL: [KeyReport; 5] =
+        [KeyReport::Hot, KeyReport::Largest, KeyReport::Siblings, KeyReport::Search, KeyReport::Locked];
 
     /// The name of the subcommand, and of the route.
     pub fn name(self) -> &'static str {
-        ["hot", "largest", "siblings", "search"][self as usize]
+        ["hot", "largest", "siblings", "search", "locked"][self as usize]
     }
 
     /// The options of the report, by their names in a URL.

@@ -225,10 +225,7 @@ impl Call {
     #[inline]
     pub fn has_small_reply(&self) -> bool {
         match &self.command {
-            Command::Modify { change, .. } => {
-                change.has_small_reply()
-                    || matches!(self.spec.division, Some(division::Division::Items { .. }))
-            }
+            Command::Modify { change, .. } => change.has_small_reply() || self.spec.has_small_reply,
             command => matches!(command, Command::Set { .. } | Command::Delete { .. }),
         }
     }

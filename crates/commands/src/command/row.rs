@@ -4,7 +4,7 @@
 //! only what differs from the defaults: no arguments, O(1), and ACL categories that follow from group and flags.
 
 pub(crate) use super::attributes::{Category, Flag::*, Group, KeyFlag::*, Tip::*};
-pub(crate) use super::division::{Division, HandOver, ListSearch};
+pub(crate) use super::division::{Division, ListSearch};
 pub(crate) use super::event::KeyEvent;
 pub(crate) use crate::{CommandSpec, Metric, items::moves::MoveKind};
 
@@ -62,7 +62,8 @@ pub(crate) const fn command(name: &'static str, group: Group, flags: &[Flag]) ->
         redirects: true,
         reads_age: false,
         division: None,
-        hand_over: HandOver::Never,
+        enqueues: false,
+        has_small_reply: false,
         moves: None,
         event: KeyEvent::None,
         has_two_databases: false,
@@ -135,7 +136,8 @@ impl CommandSpec {
         not_redirected() { redirects: false }
         reads_age() { reads_age: true }
         split(division: Division) { division: Some(division) }
-        hands_over(hand_over: HandOver) { hand_over }
+        enqueues() { enqueues: true }
+        small_reply() { has_small_reply: true }
         event(event: KeyEvent) { event }
         moves(kind: MoveKind) { moves: Some(kind) }
         two_databases() { has_two_databases: true }

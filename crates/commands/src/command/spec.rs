@@ -1,6 +1,6 @@
 //! The description of a command. Parsing, `COMMAND`, metrics and the order in pipelines all follow from it.
 
-use super::division::{Division, HandOver};
+use super::division::Division;
 use crate::{
     Category, Command, Draft, Flag, Group, KeyFlag, Metric, Tip, compound::stream_read::stream_keys,
     items::moves::MoveKind,
@@ -70,8 +70,10 @@ pub struct CommandSpec {
     pub(crate) reads_age: bool,
     /// How the command goes on if it is too large for one change. Every write of a collection must say so.
     pub(crate) division: Option<Division>,
-    /// Its wave in a transaction across slots.
-    pub(crate) hand_over: HandOver,
+    /// It may add to a queue, so the transactions of many clients meet at its key.
+    pub(crate) enqueues: bool,
+    /// Its reply contains no value.
+    pub(crate) has_small_reply: bool,
     /// Its keyspace notification.
     pub(crate) event: super::event::KeyEvent,
     /// The command moves an item from its first key to its second.

@@ -1,8 +1,6 @@
 //! The steps of commands that derive a collection from others: `SINTER`, `ZUNIONSTORE`, `ZRANGESTORE` and their relatives.
 //!
-//! The sources are read one after another. Then the result is answered, or written to the destination. If the destination
-//! is also a source, the write requires the value that was read, and the command starts again if another client has changed
-//! that value. Otherwise `SUNIONSTORE all all new` would drop members that were added in between.
+//! The sources are read one after another. Then the result is answered, or written to the destination.
 
 use super::{
     algebra::{Combination, Formula, PortionEnd},
@@ -10,21 +8,17 @@ use super::{
     sources::{Extent, SourceOrder},
 };
 use crate::{
-    Change, ChangeResult, Draft, Keys, Step, StepOutcome,
+    Change, Draft, Keys, Step, StepOutcome,
     collection::{Collection, Root, ValueType, wrong_type},
     reply::{integer, ok},
     sketch::{Sketch, SketchUnion},
 };
-use alloc::vec;
 use bytes::Bytes;
 use clockwise_core::{changes::change::Entry, records::slot::Slot};
 use clockwise_wire::{
     error::WireError,
     resp::{Args, Reply},
 };
-
-/// The maximum number of attempts while other clients keep changing a destination that is also a source.
-const ATTEMPTS: usize = 32;
 
 /// How the result follows from the sources.
 #[derive(Clone, PartialEq, Debug)]
@@ -66,27 +60,24 @@ pub struct Derivation {
     sources: Keys,
     destination: Option<Bytes>,
     recipe: Recipe,
-    attempt: Attempt,
-    failed_attempts: usize,
+    progress: Progress,
 }
 
 /// No weight or score is NaN.
 impl Eq for Derivation {}
 
 #[derive(Clone, PartialEq, Debug, Default)]
-struct Attempt {
+struct Progress {
     order: SourceOrder,
     combination: Combination,
     sketches: SketchUnion,
     /// The result of a selection, until it is written.
     selected: Option<Collection>,
-    /// The condition for the write, once the destination has been read as a source.
-    guard: Option<Change>,
     /// The number of members that the write stores.
     stored: usize,
 }
 
-impl Attempt {
+impl Progress {
     /// Takes the value of the current one of `count` sources. A missing key counts as empty.
     fn add(&mut self, value: Option<Entry>, formula: &Formula, count: usize) -> Result<(), WireError> {
         check_type(value.as_ref(), formula.kind)?;
@@ -107,7 +98,7 @@ impl Attempt {
 
 impl Derivation {
     pub(crate) fn new(args: Args, sources: Keys, destination: Option<Bytes>, recipe: Recipe) -> Derivation {
-        Derivation { args, sources, destination, recipe, attempt: Attempt::default(), failed_attempts: 0 }
+        Derivation { args, sources, destination, recipe, progress: Progress::default() }
     }
 
     pub(crate) fn keys_mut(&mut self) -> impl Iterator<Item = &mut Bytes> {
@@ -130,9 +121,9 @@ impl Derivation {
         }
     }
 
-    /// Makes the next step store the result of that selection, without a comparison.
+    /// Makes the next step store the result of that selection.
     pub(crate) fn take_selected(&mut self, selected: Collection) {
-        self.attempt.selected = Some(selected);
+        self.progress.selected = Some(selected);
     }
 
     /// Whether the source that is read next is also written.
@@ -143,14 +134,14 @@ impl Derivation {
     /// See [`Steps::extent`](super::Steps::extent).
     pub(super) fn extent(&self) -> Extent<'_> {
         match &self.recipe {
-            Recipe::Combine(formula) => self.attempt.order.extent(formula.operation, self.sources.len()),
+            Recipe::Combine(formula) => self.progress.order.extent(formula.operation, self.sources.len()),
             Recipe::Select(_) => Extent::Whole,
             Recipe::Sketches | Recipe::Invalid(_) => Extent::Root,
         }
     }
 
     fn current_source(&self) -> Option<&Bytes> {
-        self.attempt.order.current(self.sources.len()).map(|index| &self.sources[index])
+        self.progress.order.current(self.sources.len()).map(|index| &self.sources[index])
     }
 
     pub(crate) fn writes(&self) -> bool {
@@ -159,8 +150,8 @@ impl Derivation {
 
     pub(crate) fn memory_bytes(&self) -> usize {
         self.sources.len() * size_of::<Bytes>()
-            + self.attempt.combination.memory_bytes()
-            + self.attempt.sketches.memory_bytes()
+            + self.progress.combination.memory_bytes()
+            + self.progress.sketches.memory_bytes()
     }
 
     pub(crate) fn next(&mut self, outcome: StepOutcome) -> Step {
@@ -170,45 +161,34 @@ impl Derivation {
     fn try_next(&mut self, outcome: StepOutcome) -> Result<Step, WireError> {
         match outcome {
             StepOutcome::Begun => {}
-            StepOutcome::Value(value) => {
-                self.guard(value.as_ref());
-                match &self.recipe {
-                    Recipe::Select(selection) => self.take_selected(selection.of(&Draft::new(value, 0))?),
-                    Recipe::Sketches => self.add_sketch(&Sketch::of(value.as_ref())?)?,
-                    Recipe::Combine(formula) => self.attempt.add(value, formula, self.sources.len())?,
-                    Recipe::Invalid(_) => {
-                        check_type(value.as_ref(), ValueType::SortedSet)?;
-                        self.attempt.order.skip();
-                    }
+            StepOutcome::Value(value) => match &self.recipe {
+                Recipe::Select(selection) => self.take_selected(selection.of(&Draft::new(value, 0))?),
+                Recipe::Sketches => self.add_sketch(&Sketch::of(value.as_ref())?)?,
+                Recipe::Combine(formula) => self.progress.add(value, formula, self.sources.len())?,
+                Recipe::Invalid(_) => {
+                    check_type(value.as_ref(), ValueType::SortedSet)?;
+                    self.progress.order.skip();
                 }
-            }
-            StepOutcome::Changed(ChangeResult::Conflict) => {
-                (self.attempt, self.failed_attempts) = (Attempt::default(), self.failed_attempts + 1);
-                if self.failed_attempts == ATTEMPTS {
-                    return Err(WireError::answer(
-                        "TRYAGAIN other clients write the destination all the time; nothing was applied",
-                    ));
-                }
-            }
+            },
             StepOutcome::Changed(_) if self.recipe == Recipe::Sketches => return Ok(Step::Reply(ok())),
-            StepOutcome::Changed(_) => return Ok(Step::Reply(integer(self.attempt.stored))),
+            StepOutcome::Changed(_) => return Ok(Step::Reply(integer(self.progress.stored))),
         }
-        if let Some(selected) = self.attempt.selected.take() {
+        if let Some(selected) = self.progress.selected.take() {
             return Ok(self.store(selected));
         }
         let has_all = self.current_source().is_none();
-        let progress = match &self.recipe {
-            Recipe::Combine(formula) => self.attempt.combination.advance(formula, has_all)?,
+        let portion = match &self.recipe {
+            Recipe::Combine(formula) => self.progress.combination.advance(formula, has_all)?,
             Recipe::Invalid(error) if has_all => return Err(error.clone()),
             Recipe::Sketches if has_all => match self.destination.clone() {
                 Some(key) => {
-                    return Ok(Step::Change(key, Change::MergeSketch(self.attempt.sketches.encode())));
+                    return Ok(Step::Change(key, Change::MergeSketch(self.progress.sketches.encode())));
                 }
-                None => PortionEnd::Reply(Reply::Integer(self.attempt.sketches.count())),
+                None => PortionEnd::Reply(Reply::Integer(self.progress.sketches.count())),
             },
             Recipe::Invalid(_) | Recipe::Select(_) | Recipe::Sketches => PortionEnd::NeedsSource,
         };
-        Ok(match progress {
+        Ok(match portion {
             PortionEnd::NeedsSource => Step::Read(self.current_source().expect("a source is left").clone()),
             PortionEnd::Paused => Step::Pause,
             PortionEnd::Reply(reply) => Step::Reply(reply),
@@ -218,32 +198,19 @@ impl Derivation {
 
     fn add_sketch(&mut self, sketch: &Sketch) -> Result<(), WireError> {
         match self.reads_destination() {
-            // It is only checked, so that the merge cannot bring back what another client deletes meanwhile.
+            // The last step merges into it.
             true => drop(sketch.registers()?),
-            false => self.attempt.sketches.add(sketch)?,
+            false => self.progress.sketches.add(sketch)?,
         }
-        self.attempt.order.skip();
+        self.progress.order.skip();
         Ok(())
-    }
-
-    /// Notes the value of the source that was read last, if that source is the destination.
-    fn guard(&mut self, value: Option<&Entry>) {
-        if self.reads_destination() {
-            self.attempt
-                .guard
-                .get_or_insert_with(|| Change::IfUnchanged { digest: value.map(Entry::digest) });
-        }
     }
 
     /// Replaces the destination, whatever its type and expiry. An empty result deletes the destination.
     fn store(&mut self, result: Collection) -> Step {
-        let guard = self.attempt.guard.take();
-        self.attempt = Attempt { stored: result.len(), ..Attempt::default() };
-        let write = if result.is_empty() { Change::Delete } else { set_entry(result.into_entry(None), None) };
-        let change = match guard {
-            Some(guard) => Change::Transaction(vec![guard, write]),
-            None => write,
-        };
+        self.progress = Progress { stored: result.len(), ..Progress::default() };
+        let change =
+            if result.is_empty() { Change::Delete } else { set_entry(result.into_entry(None), None) };
         Step::Change(
             self.destination.clone().expect("only commands with a destination make a collection"),
             change,

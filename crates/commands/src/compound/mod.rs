@@ -1,10 +1,11 @@
 //! Commands that need several requests, one after another: each may depend on the outcome of the one before.
 //!
-//! Nothing locks the keys, so other clients may see intermediate states. Each command documents how it handles concurrent
-//! writes. This module only chooses the next request; the runner sends it, or the proposer runs it inside one change.
+//! This module only chooses the next request. The proposer runs it inside one change, or the runner sends it: in a transaction across
+//! slots if the command writes.
 
 pub(crate) mod algebra;
 pub(crate) mod derivation;
+pub(crate) mod moving;
 pub(crate) mod pop;
 pub(crate) mod rename;
 pub(crate) mod restore;
@@ -46,6 +47,8 @@ pub enum Steps {
     },
     /// `RENAME`, `RENAMENX` and `MOVE`.
     Rename(Rename),
+    /// `LMOVE`, `RPOPLPUSH` and `SMOVE` across slots.
+    Move(Box<moving::Moving>),
     /// `BITOP`.
     Combine {
         /// What is done with the values.
@@ -105,15 +108,10 @@ impl Steps {
     pub(crate) fn extent(&self) -> Extent<'_> {
         match self {
             Steps::Derive(derivation) => derivation.extent(),
-            Steps::Copy { .. } | Steps::Sort(_) => Extent::Whole,
+            Steps::Copy { .. } | Steps::Rename(_) | Steps::Sort(_) => Extent::Whole,
             Steps::Combine { .. } => Extent::String,
             _ => Extent::Root,
         }
-    }
-
-    /// Whether the command may write under the condition that a key still has a value.
-    pub(crate) fn compares_values(&self) -> bool {
-        matches!(self, Steps::Derive(_)) && self.writes()
     }
 
     /// Whether the command stores what it makes of the values that it reads.
@@ -140,12 +138,17 @@ impl Steps {
                 visit(to, *database);
             }
             Steps::Rename(rename) => rename.for_each_key(visit),
+            Steps::Move(moving) => moving.keys.iter_mut().for_each(|key| visit(key, None)),
             Steps::Combine { to, from, .. } => from.iter_mut().chain([to]).for_each(|key| visit(key, None)),
             Steps::Derive(derivation) => derivation.keys_mut().for_each(|key| visit(key, None)),
             Steps::SetNew(new) => new.pairs.iter_mut().for_each(|(key, _)| visit(key, None)),
             Steps::Sort(sort) => sort.for_each_key(visit),
             Steps::Watch { keys, .. } => keys.iter_mut().for_each(|key| visit(key, None)),
-            Steps::Pop(pop) => pop.keys.iter_mut().for_each(|key| visit(key, None)),
+            Steps::Pop(pop) => pop
+                .keys
+                .iter_mut()
+                .chain(pop.moving.iter_mut().flat_map(|it| &mut it.keys))
+                .for_each(|key| visit(key, None)),
             Steps::Restore(restore) => visit(&mut restore.key, None),
         }
     }
@@ -159,7 +162,11 @@ impl Steps {
             Steps::Sort(sort) => sort.memory_bytes(),
             Steps::Pop(pop) => pop.memory_bytes(),
             Steps::Restore(restore) => restore.payload.len(),
-            Steps::Copy { .. } | Steps::Rename(_) | Steps::SetNew(_) | Steps::Watch { .. } => 0,
+            Steps::Copy { .. }
+            | Steps::Rename(_)
+            | Steps::Move(_)
+            | Steps::SetNew(_)
+            | Steps::Watch { .. } => 0,
         }
     }
 
@@ -178,7 +185,8 @@ impl Steps {
                 }
                 StepOutcome::Changed(result) => Step::Reply(result.into_reply()),
             },
-            Steps::Rename(_) => unreachable!("a rename is one change, or has a procedure of its own"),
+            Steps::Rename(rename) => rename.next(answer),
+            Steps::Move(moving) => moving.next(answer),
             Steps::Combine { operation, to, from, read, result } => {
                 match answer {
                     StepOutcome::Begun => {}
@@ -283,7 +291,7 @@ impl BitOperation {
     }
 }
 
-/// `MSETNX` with its progress inside one change, where no key can appear between the check and the write.
+/// `MSETNX` with its progress.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SetNew {
     /// In the order of their distinct keys.

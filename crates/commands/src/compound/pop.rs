@@ -5,15 +5,19 @@
 
 use super::{
     Step, StepOutcome,
+    moving::Moving,
     stream_read::{StreamRead, stream_keys},
     timeout::PopTimeout,
 };
-use crate::{Change, ChangeResult, Keys, collection::ValueType, limits::PIECE_ITEMS};
+use crate::{Change, ChangeResult, Keys, collection::ValueType};
 use alloc::{boxed::Box, collections::BTreeSet, string::ToString, vec, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::records::slot::Slot;
 use clockwise_wire::resp::{Args, Reply};
 use core::ops::Range;
+
+/// A blocking pop that is too large for one change asks for at most so many elements.
+const LOWERED_COUNT: usize = 8_192;
 
 /// Where a pop takes its elements.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -72,6 +76,8 @@ pub struct Pop {
     tried: usize,
     /// For `XREAD` and `XREADGROUP`, which have no use for `side` and `take`.
     pub(crate) streams: Option<Box<StreamRead>>,
+    /// For a move to another slot.
+    pub(crate) moving: Option<Box<Moving>>,
 }
 
 impl Pop {
@@ -102,6 +108,7 @@ impl Pop {
             timeout,
             tried: 0,
             streams: None,
+            moving: None,
         }
     }
 
@@ -183,6 +190,7 @@ impl Pop {
             keys,
             spans: Spans::default(),
             streams: None,
+            moving: self.moving.clone(),
             ..*self
         }
     }
@@ -190,7 +198,7 @@ impl Pop {
     /// Asks for fewer elements, after a change that was too large. Returns whether that is possible.
     pub fn lower_count(&mut self) -> bool {
         let Take::Many(count @ 2..) = &mut self.take else { return false };
-        *count = (*count / 2).min(PIECE_ITEMS.get());
+        *count = (*count / 2).min(LOWERED_COUNT);
         let count = count.to_string();
         let args = self.args.iter().take(self.args.len() - 1).chain([count.as_bytes()]);
         self.args = Args::from_slices(&args.collect::<Vec<_>>());
@@ -199,7 +207,8 @@ impl Pop {
 
     /// The key and the change of a pop that needs a single request.
     pub(crate) fn as_write(&self) -> Option<(&Bytes, Change)> {
-        (self.timeout == PopTimeout::NoWait && self.keys.len() == 1).then(|| (&self.keys[0], self.change(0)))
+        (self.timeout == PopTimeout::NoWait && self.keys.len() == 1 && self.moving.is_none())
+            .then(|| (&self.keys[0], self.change(0)))
     }
 
     /// The key and the change that put the elements of a reply back where they were. `None`: the reply has removed no element.
@@ -222,6 +231,9 @@ impl Pop {
 
     /// The next step of a pop that does not wait.
     pub(super) fn next(&mut self, answer: StepOutcome) -> Step {
+        if let Some(moving) = &mut self.moving {
+            return moving.next(answer);
+        }
         if let StepOutcome::Changed(result) = answer {
             self.tried += 1;
             if !result.is_null() || self.tried == self.keys.len() || self.streams.is_some() {

@@ -4,10 +4,11 @@
 //! lose all traces, when GC removes its tombstone. So an absent key counts as unchanged only if GC cannot have removed such
 //! a tombstone since the last read. This module does no reads itself.
 
-use crate::WatchedState;
+use crate::{Change, WatchedState};
 use alloc::{collections::BTreeMap, sync::Arc};
 use bytes::Bytes;
 use clockwise_core::{
+    bug::Bug,
     limits::{CLOCK_SKEW_MS, ROUND_MARGIN_MS},
     protocol::request::{Basis, Op},
     records::tree::kept_until,
@@ -115,11 +116,17 @@ impl Watch {
         Watch { last: Observation::of(&Record::default(), 0, 0), is_broken: true, is_unread: true }
     }
 
-    /// What the proposer compares.
-    pub(crate) fn state(&self, has_revision: bool) -> WatchedState {
+    /// The comparison at the proposer (rule R75). That of a broken watch fails, but only if a majority answers.
+    pub(crate) fn guard(&self, bug: Bug) -> Change {
         let Observation { digest, stable_digest, revision, asked_ms, .. } = self.last;
-        let digest = if has_revision { stable_digest } else { digest };
-        WatchedState { digest, revision, traced_until_ms: Watch::traced_until_ms(asked_ms) }
+        let traced_until_ms = Watch::traced_until_ms(asked_ms);
+        match self.is_broken {
+            true => Change::IfUnchanged { digest: Some(0) },
+            false if bug.is(Bug::WatchComparesValues) => Change::IfUnchanged { digest },
+            false => {
+                Change::IfUnwritten(WatchedState { digest: stable_digest, revision, traced_until_ms }.into())
+            }
+        }
     }
 
     /// The end of the first batch of tombstones that may contain a write made after `wall_ms`.

@@ -49,6 +49,12 @@ pub(crate) static CW_KEYS: CommandSpec = container("cw.keys", Group::Generic)
                 let question = args.limited(2, "question", QUESTION_BYTES)?;
                 Ok(Command::Keyspace(KeyspaceCommand::LocalReport { question }))
             }),
+        report(
+            "cw.keys|locked",
+            SCAN_OPTIONS,
+            "Answers the keys of some slots that transactions have locked and a cursor, as JSON",
+        )
+        .parse(|args| parse_query(args, KeyReport::Locked)),
         report("cw.keys|search", SCAN_OPTIONS, "Answers some keys with their sizes and a cursor, as JSON")
             .parse(|args| parse_query(args, KeyReport::Search)),
         report(

@@ -35,10 +35,7 @@ const fn reads(name: &'static str, complexity: &'static str) -> CommandSpec {
 }
 
 const fn stores(name: &'static str, flags: &[Flag]) -> CommandSpec {
-    write(name, Group::Geo, flags, Metric::GeoWrite)
-        .split(Division::Steps)
-        .complexity(SEARCH)
-        .key_flags(&[Ro, Access])
+    write(name, Group::Geo, flags, Metric::GeoWrite).complexity(SEARCH).key_flags(&[Ro, Access])
 }
 
 const fn may_store(name: &'static str) -> CommandSpec {
@@ -56,7 +53,7 @@ macro_rules! search_syntax {
 }
 
 pub(crate) static GEOADD: CommandSpec = write("geoadd", Group::Geo, &[DenyOom], Metric::GeoWrite)
-    .split(Division::Items { options: ADD_OPTIONS, width: 3, sums_replies: true })
+    .small_reply()
     .args(-5, "key [NX|XX] [CH] longitude latitude member [longitude latitude member ...]")
     .docs("3.2.0", "Adds members or changes their positions; answers how many are new")
     .complexity(LOOKUP)

@@ -25,7 +25,7 @@ const fn row(name: &'static str, flags: &[crate::Flag]) -> CommandSpec {
 }
 
 pub(crate) static HSET: CommandSpec = row("hset", &[DenyOom, Fast])
-    .split(Division::counted(2))
+    .small_reply()
     .args(-4, "key field value [field value ...]")
     .docs("2.0.0", "Sets fields of a hash, and answers how many are new")
     .key_flags(&[Rw, Update])
@@ -33,7 +33,7 @@ pub(crate) static HSET: CommandSpec = row("hset", &[DenyOom, Fast])
     .event(KeyEvent::OnSuccess("hset"));
 
 pub(crate) static HMSET: CommandSpec = row("hmset", &[DenyOom, Fast])
-    .split(Division::items(2))
+    .small_reply()
     .args(-4, "key field value [field value ...]")
     .docs("2.0.0", "Sets fields of a hash")
     .key_flags(&[Rw, Update])
@@ -86,7 +86,6 @@ fn put_field(hash: &mut Entries, rank: Option<usize>, item: Item<'_>) -> Result<
 }
 
 pub(crate) static HSETNX: CommandSpec = row("hsetnx", &[DenyOom, Fast])
-    .split(Division::Never)
     .args(4, "key field value")
     .docs("2.0.0", "Sets a field that does not exist; answers 1 if it did")
     .key_flags(&[Rw, Insert])
@@ -102,7 +101,7 @@ pub(crate) static HSETNX: CommandSpec = row("hsetnx", &[DenyOom, Fast])
     .event(KeyEvent::OnChange("hset"));
 
 pub(crate) static HDEL: CommandSpec = row("hdel", &[Fast])
-    .split(Division::counted(1))
+    .small_reply()
     .args(-3, "key field [field ...]")
     .docs("2.0.0", "Deletes fields of a hash, and answers how many existed")
     .key_flags(&[Rw, Delete])
@@ -110,7 +109,6 @@ pub(crate) static HDEL: CommandSpec = row("hdel", &[Fast])
     .event(KeyEvent::OnChange("hdel"));
 
 pub(crate) static HGETDEL: CommandSpec = row("hgetdel", &[Fast])
-    .split(Division::Never)
     .args(-5, "key FIELDS numfields field [field ...]")
     .docs("8.0.0", "Answers the values of fields, and deletes the fields")
     .key_flags(&[Rw, Access, Delete])
@@ -149,7 +147,6 @@ fn get_del(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
 }
 
 pub(crate) static HINCRBY: CommandSpec = row("hincrby", &[DenyOom, Fast])
-    .split(Division::Never)
     .args(4, "key field increment")
     .docs("2.0.0", "Adds to the number in a field, and answers the new number")
     .modify(incr_by)
@@ -174,7 +171,6 @@ fn incr_by(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
 }
 
 pub(crate) static HINCRBYFLOAT: CommandSpec = row("hincrbyfloat", &[DenyOom, Fast])
-    .split(Division::Never)
     .args(4, "key field increment")
     .docs("2.6.0", "Adds to the number in a field, which may have a fraction, and answers the new number")
     .modify(incr_by_float)

@@ -69,7 +69,6 @@ fn count(_: &Args, draft: &Draft) -> Result<Reply, WireError> {
 }
 
 pub(crate) static PFMERGE: CommandSpec = writes("pfmerge", &[DenyOom])
-    .split(Division::Steps)
     .args(-2, "destination [source [source ...]]")
     .docs("2.8.9", "Adds the elements of other HyperLogLogs to one")
     .complexity("O(N) for N keys")

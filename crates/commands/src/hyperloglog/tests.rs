@@ -35,13 +35,17 @@ fn a_merge_across_slots_neither_loses_nor_undoes_a_write_to_its_destination() {
     let mut store = store(&["PFADD to a", "PFADD from b c", "EXPIRE to 100"]);
     let mut added = 0;
     let reply = store.run_with("PFMERGE to from missing", |store, _| {
-        added += 1;
-        store.run(&format!("PFADD to {added}"));
+        // Here a request does not wait at a lock, but aborts its attempt.
+        if added < 12 {
+            added += 1;
+            store.run(&format!("PFADD to {added}"));
+        }
     });
     assert_eq!((words(&reply).as_str(), store.run("PFCOUNT to")), ("OK", Reply::Integer(3 + added)));
     assert_eq!(store.run("TTL to"), Reply::Integer(100));
+    let mut is_first = true;
     store.run_with("PFMERGE to to from", |store, step| {
-        if matches!(step, Step::Change(..)) {
+        if matches!(step, Step::Change(..)) && core::mem::take(&mut is_first) {
             store.run("DEL to");
         }
     });

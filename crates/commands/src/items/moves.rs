@@ -1,20 +1,8 @@
-//! Moves of an element or a member between two keys. The keys must share a slot: otherwise different servers would change
-//! them, and a move could lose the item or leave it in both keys.
+//! Moves of an element or a member between two keys.
 
-use crate::{Fault, args::is};
+use crate::args::is;
 use bytes::Bytes;
-use clockwise_core::records::{key::Database, slot::Slot};
-use clockwise_wire::{error::WireError, resp::Args};
-
-/// Checks that source and destination, the first two arguments, are in one slot. The error also aborts a transaction,
-/// whose other commands would rely on the move.
-pub(crate) fn require_same_slot(args: &Args, database: Database) -> Result<(), WireError> {
-    let [source, destination] = [1, 2].map(|index| args.get(index).unwrap_or_default());
-    if database.namespace().is_some() || source == destination || Slot::of(source) == Slot::of(destination) {
-        return crate::args::LimitedArgs::key(args, 2).map(drop);
-    }
-    Err(WireError::Refuse(Fault::OtherSlot.text().into()))
-}
+use clockwise_wire::resp::Args;
 
 /// What a command moves.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -27,6 +15,7 @@ pub(crate) enum MoveKind {
 }
 
 /// A move between two different keys, as the commands on one key that make it up.
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Move {
     /// The key as the client names it.
     pub(crate) destination: Bytes,

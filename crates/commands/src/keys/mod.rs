@@ -24,7 +24,6 @@ use clockwise_wire::{
 };
 
 pub(crate) static DEL: CommandSpec = write("del", Group::Generic, &[], Metric::Del)
-    .hands_over(HandOver::AsLastWrite)
     .args(-2, "key [key ...]")
     .docs("1.0.0", "Deletes keys and answers how many of them existed")
     .complexity("O(N) for N keys")
@@ -35,7 +34,6 @@ pub(crate) static DEL: CommandSpec = write("del", Group::Generic, &[], Metric::D
     .event(KeyEvent::Delete);
 
 pub(crate) static UNLINK: CommandSpec = write("unlink", Group::Generic, &[Fast], Metric::Del)
-    .hands_over(HandOver::AsLastWrite)
     .args(-2, "key [key ...]")
     .docs("4.0.0", "Another name of DEL")
     .complexity("O(N) for N keys")

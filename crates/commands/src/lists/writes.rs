@@ -9,7 +9,6 @@ use crate::{
     items::lookup::rank_range,
     reply::{error, integer, ok},
 };
-use alloc::vec;
 use clockwise_wire::{
     error::WireError,
     resp::{Args, Reply},
@@ -25,29 +24,29 @@ const fn push_row(name: &'static str) -> CommandSpec {
 }
 
 pub(crate) static LPUSH: CommandSpec = push_row("lpush")
-    .split(Division::items(1))
-    .hands_over(HandOver::Always)
+    .small_reply()
+    .enqueues()
     .docs("1.0.0", "Adds elements at the head of a list, and answers the new length")
     .modify(|args, draft| push(args, draft, End::Left))
     .event(KeyEvent::OnChange("lpush"));
 
 pub(crate) static RPUSH: CommandSpec = push_row("rpush")
-    .split(Division::items(1))
-    .hands_over(HandOver::Always)
+    .small_reply()
+    .enqueues()
     .docs("1.0.0", "Adds elements at the tail of a list, and answers the new length")
     .modify(|args, draft| push(args, draft, End::Right))
     .event(KeyEvent::OnChange("rpush"));
 
 pub(crate) static LPUSHX: CommandSpec = push_row("lpushx")
-    .split(Division::items(1))
-    .hands_over(HandOver::Always)
+    .small_reply()
+    .enqueues()
     .docs("2.2.0", "Adds elements at the head of a list that exists, and answers the new length")
     .modify(|args, draft| push_if_exists(args, draft, End::Left))
     .event(KeyEvent::OnChange("lpush"));
 
 pub(crate) static RPUSHX: CommandSpec = push_row("rpushx")
-    .split(Division::items(1))
-    .hands_over(HandOver::Always)
+    .small_reply()
+    .enqueues()
     .docs("2.2.0", "Adds elements at the tail of a list that exists, and answers the new length")
     .modify(|args, draft| push_if_exists(args, draft, End::Right))
     .event(KeyEvent::OnChange("rpush"));
@@ -73,7 +72,6 @@ fn element_at(args: &Args, index: usize) -> Item<'_> {
 }
 
 pub(crate) static LPOP: CommandSpec = row("lpop", &[Fast])
-    .split(Division::Pop { arguments: 3 })
     .args(-2, "key [count]")
     .docs("1.0.0", "Removes and answers the first elements of a list")
     .key_flags(&[Rw, Access, Delete])
@@ -81,7 +79,6 @@ pub(crate) static LPOP: CommandSpec = row("lpop", &[Fast])
     .event(KeyEvent::OnChange("lpop"));
 
 pub(crate) static RPOP: CommandSpec = row("rpop", &[Fast])
-    .split(Division::Pop { arguments: 3 })
     .args(-2, "key [count]")
     .docs("1.0.0", "Removes and answers the last elements of a list")
     .key_flags(&[Rw, Access, Delete])
@@ -105,11 +102,10 @@ const fn move_row(name: &'static str) -> CommandSpec {
 }
 
 pub(crate) static LMOVE: CommandSpec = move_row("lmove")
-    .split(Division::Never)
-    .hands_over(HandOver::Always)
+    .enqueues()
     .moves(MoveKind::NamedEnds)
     .args(5, "source destination LEFT|RIGHT LEFT|RIGHT")
-    .docs("6.2.0", "Moves an element from a list to a list, and answers it; both keys must be in one slot")
+    .docs("6.2.0", "Moves an element from a list to a list, and answers it")
     .modify(|args, draft| {
         let (from, to) = (End::at(args, 3)?, End::at(args, 4)?);
         rotate(draft, from, to)
@@ -117,15 +113,14 @@ pub(crate) static LMOVE: CommandSpec = move_row("lmove")
     .event(KeyEvent::Move);
 
 pub(crate) static RPOPLPUSH: CommandSpec = move_row("rpoplpush")
-    .split(Division::Never)
-    .hands_over(HandOver::Always)
+    .enqueues()
     .moves(MoveKind::TailToHead)
     .args(3, "source destination")
-    .docs("1.2.0", "Moves the last element of a list to the head of a list, and answers it; both keys must be in one slot")
-    .modify(|_, draft| rotate(draft, End::Right, End::Left)).event(KeyEvent::Move);
+    .docs("1.2.0", "Moves the last element of a list to the head of a list, and answers it")
+    .modify(|_, draft| rotate(draft, End::Right, End::Left))
+    .event(KeyEvent::Move);
 
 pub(crate) static LSET: CommandSpec = row("lset", &[DenyOom])
-    .split(Division::Never)
     .args(4, "key index element")
     .docs("1.0.0", "Replaces the element at an index")
     .key_flags(&[Rw, Update])
@@ -145,7 +140,7 @@ pub(crate) static LSET: CommandSpec = row("lset", &[DenyOom])
 
 pub(crate) static LINSERT: CommandSpec = row("linsert", &[DenyOom])
     .split(Division::Search(ListSearch::Insert))
-    .hands_over(HandOver::Always)
+    .enqueues()
     .args(5, "key BEFORE|AFTER pivot element")
     .docs("2.2.0", "Adds an element beside another, and answers the new length, or -1 without the other")
     .key_flags(&[Rw, Insert])
@@ -204,7 +199,6 @@ pub(super) fn remove(
 }
 
 pub(crate) static LTRIM: CommandSpec = row("ltrim", &[])
-    .split(Division::Trim)
     .args(4, "key start stop")
     .docs("1.0.0", "Keeps only the elements between two indices, both included")
     .key_flags(&[Rw, Delete])
@@ -214,12 +208,8 @@ pub(crate) static LTRIM: CommandSpec = row("ltrim", &[])
 fn trim(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
     let (start, stop) = (integer_at(args, 2)?, integer_at(args, 3)?);
     let list = draft.entries(ValueType::List)?;
-    let (len, limit) = (list.len(), draft.removal_limit());
+    let len = list.len();
     let kept = rank_range(start, stop, len);
-    // Removing all elements only deletes the key.
-    let most = if kept.is_empty() { usize::MAX } else { limit.unwrap_or(usize::MAX) };
-    let front = kept.start.min(most);
-    let back = (len - kept.end).min(most - front);
-    draft.remove_ranges(list, [0..front, len - back..len])?;
-    Ok(if limit.is_some() { Reply::Array(vec![integer(front), integer(back)]) } else { ok() })
+    draft.remove_ranges(list, [0..kept.start, kept.end..len])?;
+    Ok(ok())
 }

@@ -169,8 +169,9 @@ fn a_command_on_one_slot_goes_key_by_key_only_at_a_sloppy_level() {
         ("sinter {k}few {k}mid", Rejected::DiskFull),
     ] {
         let mut store = Store { has_large_limits: true, ..sources(false) };
-        let atomic = words(&store.run(line));
-        assert_eq!(store.weakening, None, "{line}");
+        let mut requests = 0;
+        let atomic = words(&store.run_with(line, |_, _| requests += 1));
+        assert_eq!(requests, 1, "{line}");
         let refusing = |store: &mut Store, step: &crate::Step| {
             let is_atomic = match step {
                 crate::Step::Change(_, change) => {
@@ -185,13 +186,10 @@ fn a_command_on_one_slot_goes_key_by_key_only_at_a_sloppy_level() {
         match reason {
             // Reads go on, and no write can come between them.
             Rejected::DiskFull => assert_eq!(words(&strict), atomic, "{line}"),
-            _ => assert_eq!((strict, store.weakening), (refusal, None), "{line}"),
+            _ => assert_eq!(strict, refusal, "{line}"),
         }
         (store.failure, store.is_sloppy) = (Some(Outcome::Rejected(reason)), true);
-        assert_eq!(
-            (words(&store.run(line)), store.weakening),
-            (atomic, Some(crate::Weakening::KeyByKey)),
-            "{line}"
-        );
+        assert_eq!(words(&store.run_with(line, |_, _| requests += 1)), atomic, "{line}");
+        assert!(requests > 3, "{line}");
     }
 }

@@ -241,16 +241,13 @@ fn random_picks_are_members_and_pops_remove_them() {
 }
 
 #[test]
-fn a_large_removal_keeps_a_small_rest_or_goes_in_pieces() {
+fn a_large_removal_keeps_a_small_rest_or_detaches_its_pages() {
     crate::limits::ARE_SMALL.set(true);
 
     let (list, ranking) = (numbered(ValueType::List, 400_000), numbered(ValueType::SortedSet, 400_000));
     let mut shelf = Shelf::with(&list);
-    assert_eq!(shelf.try_run("ltrim k 200000 -1"), Err(Fault::TooLarge));
+    assert_eq!(shelf.run("ltrim k 300 -200000"), ok());
     assert!(shelf.reads.get() <= 1_024);
-    shelf.removal_limit = Some(1_000);
-    assert_eq!(shelf.run("ltrim k 300 -200000"), Reply::Array(vec![integer(300), integer(700)]));
-    shelf.removal_limit = None;
     assert_eq!(shelf.run("ltrim k 1000 1999"), ok());
     assert!(shelf.writes < 10);
     assert!(
@@ -263,17 +260,13 @@ fn a_large_removal_keeps_a_small_rest_or_goes_in_pieces() {
     );
 
     let mut shelf = Shelf::with(&ranking);
-    for line in ["zremrangebyscore k 0 200000", "zremrangebyrank k 0 7999", "zrange k 0 -1"] {
-        assert_eq!(shelf.try_run(line), Err(Fault::TooLarge), "{line}");
-        assert!(shelf.reads.get() <= 1_200, "{line}");
-    }
+    assert_eq!(shelf.try_run("zrange k 0 -1"), Err(Fault::TooLarge));
+    assert!(shelf.reads.get() <= 1_200);
     assert_eq!(
         shelf.try_run(&format!("zrem k {}", names(0..=ChangeLimits::SMALL.named_items))),
         Err(Fault::TooLarge)
     );
-    shelf.removal_limit = Some(400);
-    assert_eq!(shelf.run("zremrangebyscore k 100 200000"), integer(400));
-    shelf.removal_limit = None;
+    assert_eq!(shelf.run("zremrangebyscore k 100 499"), integer(400));
     assert_eq!(shelf.run("zremrangebyrank k 300 -301"), integer(399_000));
     assert_eq!(shelf.run(&format!("zrank k {}", name(399_700))), integer(300));
     assert_eq!(shelf.items().unwrap().len(), 600);

@@ -57,7 +57,6 @@ struct Shelf {
     runs: usize,
     writes: usize,
     wall_ms: u64,
-    removal_limit: Option<usize>,
 }
 
 impl View for Shelf {
@@ -105,9 +104,6 @@ impl Shelf {
             self.reads.set(0);
             let slot = SlotDraft::new(&KEY, self, Conditions::at(self.wall_ms));
             let mut draft = Draft::new(self.entry(&KEY), self.wall_ms).in_slot(&slot, &KEY);
-            if let Some(limit) = self.removal_limit {
-                draft = draft.with_removal_limit(limit);
-            }
             let result = change(&mut draft);
             let (own, fault) = ((KEY.clone(), draft.effect()), slot.fault());
             let effects = slot.effects();

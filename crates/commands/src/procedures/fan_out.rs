@@ -3,11 +3,11 @@
 //! If one key is not available, no further request starts, and the whole command fails.
 
 use crate::{
-    Change, ChangeResult, Keys, Lcs,
+    ChangeResult, Keys, Lcs,
     collection::ValueType,
     limits::GATHER_BYTES,
     reply::{error, integer, ok},
-    runner::{Answer, Event, Failure, Impact, Next, Procedure, Query, ReadFor, RunContext},
+    runner::{Answer, Event, Failure, Next, Procedure, Query, ReadFor, RunContext},
     strings::lcs::NO_STRINGS,
 };
 use alloc::{collections::BTreeSet, vec, vec::Vec};
@@ -69,27 +69,22 @@ impl FanOut {
         matches!(self.each, EachKey::Set(_) | EachKey::Delete)
     }
 
-    fn start(&mut self, cx: &RunContext) -> Next {
+    fn start(&mut self) -> Next {
         while self.writes() && self.keys.get(self.started + 1) == Some(&self.keys[self.started]) {
             self.started += 1;
         }
-        let (at, is_guarded) = (self.started, !cx.guards.is_empty());
+        let at = self.started;
         let key = self.keys[at].clone();
-        if self.writes() && (is_guarded && self.open > 0 || !self.writing.insert(key.clone())) {
+        if self.writes() && !self.writing.insert(key.clone()) {
             return Next::Wait;
         }
-        let is_guarded = is_guarded || cx.read_sets.cover(&key);
         self.started += 1;
         self.open += 1;
         let query = match &self.each {
-            EachKey::Set(values) if is_guarded => {
-                Query::Change(key, Change::set(values[at].clone(), None), Impact::Write)
-            }
             EachKey::Set(values) => Query::Write(
                 key,
                 Op::Set { basis: Basis::Plain, value: values[at].clone(), expires_ms: None },
             ),
-            EachKey::Delete if is_guarded => Query::Change(key, Change::Delete, Impact::Conditional),
             EachKey::Delete => Query::Write(key, Op::Delete { basis: Basis::Plain }),
             EachKey::Exists(purpose) => Query::Read(key, *purpose),
             EachKey::Get | EachKey::Lcs(_) | EachKey::HasType(_) => Query::Read(key, ReadFor::ClientValue),
@@ -156,7 +151,7 @@ impl Procedure for FanOut {
             }
         }
         if self.failure.is_none() && self.started < self.keys.len() {
-            return Ok(if is_ready { self.start(cx) } else { Next::Continue });
+            return Ok(if is_ready { self.start() } else { Next::Continue });
         }
         if self.open > 0 {
             return Ok(Next::Wait);

@@ -1,32 +1,31 @@
 //! The commands of several requests as procedures, and the constructors of their [`Runner`]s. All keys are stored keys.
 
+mod across_slots;
 mod batch_delete;
 mod count;
 mod fan_out;
-mod group;
 mod listed_change;
 mod look_ahead;
+mod member;
 mod namespace_count;
 mod ordered_round;
 pub(crate) mod paged;
 mod pop;
 mod reading;
-mod rename;
 mod scan;
-mod set_new;
 mod single;
 mod slot_keys;
 mod stepwise;
 mod stream_turn;
-mod validation;
 mod watch;
 
+pub(crate) use across_slots::{Grouped, Part};
 pub use count::CountedKeys;
-pub(crate) use group::{Cohesion, CommandGroup, GroupMember, fitting, passed_limit};
 pub use look_ahead::Permits;
+pub(crate) use member::{Member, as_transaction, fitting};
 pub use reading::WholeReply;
 pub use scan::{KeyFilter, KeySelection, ScanGoal};
-pub(crate) use single::procedure_of;
+pub(crate) use single::{OneChange, procedure_of};
 
 use crate::{
     Call, Change, ChangeResult, Command, Cursor, KeyRead, Keys, Pop, Steps,
@@ -60,18 +59,11 @@ impl Runner {
         Some(Runner::new(procedure, env).accepting_lease(only_reads))
     }
 
-    /// Goes on with a change of `key` whose encoded result says that it was too large. A transaction ends with several results.
+    /// Goes on with a change of `key` whose encoded result says that it was too large.
     pub fn after_too_large(key: &Bytes, result: &Bytes, env: Environment) -> Option<Runner> {
         let ChangeResult::TooLarge(echo) = ChangeResult::decode(result)? else { return None };
-        Some(match Change::decode(&echo.change)? {
-            Change::Transaction(changes) if !env.is_namespaced() => {
-                let members = changes.into_iter().map(|change| GroupMember::of_change(key, change));
-                Runner::new(Box::new(CommandGroup::too_large(members.collect())), env)
-            }
-            change => {
-                Runner::new(Box::new(single::OneChange::too_large(key.clone(), change, echo.error)), env)
-            }
-        })
+        let procedure = OneChange::too_large(key.clone(), Change::decode(&echo.change)?, echo.error);
+        Some(Runner::new(Box::new(procedure), env))
     }
 
     /// Goes on with a read that has found the root of a collection in pages.
@@ -102,11 +94,9 @@ impl Runner {
     pub fn of_round<'a>(calls: impl Iterator<Item = &'a Call>, env: Environment) -> Runner {
         let members = calls.map(|call| {
             let (key, change) = call.as_change().expect("only such commands share a round");
-            GroupMember::new(call, key.clone(), change)
+            let is_plain = !matches!(call.command, Command::Modify { .. } | Command::Steps(_));
+            Member { plain: is_plain.then(|| call.command.clone()), ..Member::new(call, key.clone(), change) }
         });
-        if !env.is_namespaced() {
-            return Runner::new(Box::new(CommandGroup::new(members.collect(), Cohesion::Pipeline)), env);
-        }
         let mut only_reads = true;
         let round =
             ordered_round::OrderedRound::new(members.inspect(|it| only_reads &= !it.writes).collect());
@@ -156,6 +146,9 @@ impl Runner {
     pub fn of_turn(pop: &Pop, key: usize, env: Environment) -> Runner {
         match &pop.streams {
             Some(read) => Runner::new(Box::new(stream_turn::StreamTurn::new(pop, read, Some(key))), env),
+            None if let Some(moving) = pop.moving.clone() => {
+                Runner::new(Box::new(pop::MoveTurn { moving, is_moving: false }), env)
+            }
             None => Runner::new(Box::new(pop::PopTurn::new(pop.of_span(key))), env),
         }
     }
@@ -170,11 +163,5 @@ impl Runner {
             since_ms: None,
         };
         Some(Runner::new(Box::new(push), Environment { deadline_ms: None, ..env }))
-    }
-
-    /// Finishes the `RENAME` of an [intent](clockwise_core::protocol::outbox::Action::FinishRename). Ends with 1 if the destination has the value,
-    /// with 0 if the source has it again, and with null if there was nothing to do yet.
-    pub fn of_unfinished_rename(intent: Bytes, env: Environment) -> Runner {
-        Runner::new(Box::new(rename::RenameRecovery::new(intent)), env)
     }
 }

@@ -1,14 +1,14 @@
-//! The pipelined commands, scripts and transactions of a namespace as one change (rule R62).
+//! The pipelined commands of one slot as one change. In a namespace, scripts and transactions take part too (rule R62).
 //!
 //! If that change exceeds a limit or lacks a listing, each command runs by itself, and gets the reply that it would get without its neighbours.
 //! A round that writes is divided until its results fit into a last reply (rule R78). Large results leave before the next change (rule R91).
 
 use super::{
-    group::{GroupMember, fitting},
+    member::{Member, fitting},
     single::{OneChange, procedure_of},
 };
 use crate::{
-    Change, ChangeResult,
+    Change, ChangeResult, Command,
     change::numbered::STORED_REPLY_BYTES,
     limits::{ROUND_READ_BYTES, ROUND_RESULT_BYTES},
     runner::{Answer, CommandResult, Event, Failure, Impact, Next, Procedure, Query, RunContext},
@@ -21,7 +21,7 @@ use core::{mem::take, slice};
 /// Answers the result of each command.
 #[derive(Debug)]
 pub(super) struct OrderedRound {
-    rest: VecDeque<GroupMember>,
+    rest: VecDeque<Member>,
     /// So many commands are under way.
     sent: usize,
     /// So many commands run by themselves.
@@ -36,10 +36,21 @@ pub(super) struct OrderedRound {
 }
 
 /// Transactions do not nest, so a round has the parts of each in its place.
-fn parts(member: &GroupMember) -> &[Change] {
+fn parts(member: &Member) -> &[Change] {
     match &member.change {
         Change::Transaction(parts) => parts,
         change => slice::from_ref(change),
+    }
+}
+
+/// The change of a plain write that keeps its rank among other plain writes.
+fn overwrite(command: &Command) -> Option<Change> {
+    match command {
+        Command::Set { value, expiry, .. } => {
+            Some(Change::Overwrite { value: Some(value.clone()), expiry: *expiry })
+        }
+        Command::Delete { .. } => Some(Change::Overwrite { value: None, expiry: None }),
+        _ => None,
     }
 }
 
@@ -48,7 +59,7 @@ fn bytes_of(result: &CommandResult) -> usize {
 }
 
 impl OrderedRound {
-    pub(super) fn new(members: Vec<GroupMember>) -> OrderedRound {
+    pub(super) fn new(members: Vec<Member>) -> OrderedRound {
         let bytes = members.iter().map(|member| member.change.held_bytes() + size_of_val(member)).sum();
         OrderedRound {
             rest: members.into(),
@@ -71,12 +82,12 @@ impl OrderedRound {
         };
         let reads = || self.rest.iter().take_while(|member| !member.writes).count();
         let most = if self.apart > 0 { 1 } else { self.most.max(reads()).min(self.most_reads) };
-        self.sent = fitting(self.rest.iter().take(most), &cx.guards, cx.env.limits()).max(1);
+        self.sent = fitting(self.rest.iter().take(most), cx.env.limits()).0.max(1);
         self.apart = self.apart.saturating_sub(1);
         let members = self.rest.range(..self.sent);
         let impact = if members.clone().any(|member| member.writes) { Impact::Write } else { Impact::Unseen };
         if self.sent == 1 {
-            if !first.writes
+            if !(first.writes && cx.env.is_namespaced())
                 && let Some(plain) = &first.plain
                 && let Some(procedure) = procedure_of(plain.clone())
             {
@@ -86,7 +97,11 @@ impl OrderedRound {
         }
         let changes = members.flat_map(|member| {
             let targets = parts(member).iter().map(Change::target);
-            targets.map(|(key, change)| change.clone().on(key.unwrap_or(&member.key), &first.key))
+            // A namespace has no plain writes to rank, and a preview could not take an overwrite back.
+            let mut overwrite = member.plain.as_ref().filter(|_| !cx.env.is_namespaced()).and_then(overwrite);
+            targets.map(move |(key, change)| {
+                overwrite.take().unwrap_or_else(|| change.clone()).on(key.unwrap_or(&member.key), &first.key)
+            })
         });
         let bytes = if impact == Impact::Write { STORED_REPLY_BYTES } else { ROUND_READ_BYTES.get() } as u32;
         let changes = core::iter::once(Change::IfResultsFit { bytes }).chain(changes);
@@ -100,7 +115,7 @@ impl OrderedRound {
     /// How many of the commands under way are complete with so many results.
     fn commands_within(&self, results: usize) -> usize {
         let mut needed = 0;
-        let fits = |member: &&GroupMember| {
+        let fits = |member: &&Member| {
             needed += parts(member).len();
             needed <= results
         };
@@ -112,7 +127,7 @@ impl OrderedRound {
         *if self.writes() { &mut self.most } else { &mut self.most_reads } = commands;
     }
 
-    fn on_result(&mut self, result: CommandResult, bytes: usize) {
+    fn on_result(&mut self, result: CommandResult, bytes: usize, cx: &RunContext) {
         for (most, limit) in
             [(&mut self.most, STORED_REPLY_BYTES), (&mut self.most_reads, ROUND_READ_BYTES.get())]
         {
@@ -146,6 +161,8 @@ impl OrderedRound {
             | Err(Failure::Rejected(
                 Rejected::DiskFull | Rejected::RecordTooLarge | Rejected::Damaged | Rejected::BadRequest,
             )) => self.apart = self.sent,
+            // A plain command may do without a majority, and one lock must not fail the commands on other keys.
+            Err(failure) if !cx.env.is_namespaced() && !failure.may_be_applied() => self.apart = self.sent,
             Err(failure) => (0..self.sent).for_each(|_| self.finish(Err(failure.clone()))),
         }
     }
@@ -166,7 +183,7 @@ impl Procedure for OrderedRound {
             let is_dropped =
                 cx.reply_room.is_some_and(|room| bytes > room) && !self.writes() && cx.work_bytes == 0;
             if !is_dropped {
-                self.on_result(result, bytes);
+                self.on_result(result, bytes, cx);
             }
             let is_full = cx.reply_room.is_some() && self.result_bytes >= ROUND_RESULT_BYTES.get();
             if is_dropped || is_full && !self.rest.is_empty() {

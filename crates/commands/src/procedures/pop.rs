@@ -1,11 +1,15 @@
 //! The requests of a blocking pop: one turn at the keys of a slot, and the return of elements whose client has gone.
 
+use super::single::atomically;
 use crate::{
-    Change, ChangeResult, KeyProbe, Pop, PopFinding,
+    Change, ChangeResult, KeyProbe, Pop, PopFinding, Steps,
     collection::WRONG_TYPE,
+    compound::moving::Moving,
     runner::{Answer, Event, Failure, Impact, Next, Procedure, Query, RunContext},
 };
+use alloc::boxed::Box;
 use bytes::Bytes;
+use clockwise_wire::resp::Reply;
 
 #[derive(Debug)]
 pub(super) struct PopTurn {
@@ -45,7 +49,7 @@ impl Procedure for PopTurn {
                         return other_type();
                     }
                 }
-                // Pieces could lose their elements if the client goes between them, so the reply has fewer elements.
+                // A waiting client could not act on a refusal, so the reply has fewer elements.
                 (_, ChangeResult::TooLarge(_)) if self.pop.lower_count() => {}
                 (_, result) => return Ok(Next::Done(Answer::Result(result))),
             }
@@ -55,6 +59,36 @@ impl Procedure for PopTurn {
             self.pop.change_of(&self.pop.names),
             Impact::Write,
         )))
+    }
+}
+
+/// The turn of a move to another slot. A probe tells the proposer that this server waits, and spares an empty list the transaction.
+#[derive(Debug)]
+pub(super) struct MoveTurn {
+    pub(super) moving: Box<Moving>,
+    pub(super) is_moving: bool,
+}
+
+impl Procedure for MoveTurn {
+    fn next(&mut self, event: Event, _: &mut RunContext) -> Result<Next, Failure> {
+        let Event::Ended(_, ending) = event else {
+            return Ok(Next::Ask(Query::Await(
+                [self.moving.keys[0].clone()].into(),
+                self.moving.probe(),
+                Impact::Unseen,
+            )));
+        };
+        let result = match ending?.into_result()? {
+            ChangeResult::Reply(Reply::Integer(0) | Reply::Null) => Reply::NullArray.into(),
+            ChangeResult::Reply(Reply::Integer(_)) => {
+                self.is_moving = true;
+                return Ok(Next::Ask(Query::Run(atomically(Steps::Move(self.moving.clone())))));
+            }
+            // The plain error would tell the clients that wait for the source that it is no list.
+            ChangeResult::Reply(error @ Reply::Error(_)) if self.is_moving => ChangeResult::resp3(&error),
+            result => result,
+        };
+        Ok(Next::Done(Answer::Result(result)))
     }
 }
 

@@ -1,19 +1,17 @@
-//! Chooses the procedure of one command, and divides a change that is too large.
+//! Chooses the procedure of one command, and goes on with a change that is too large.
 
 use super::{
+    across_slots::{AcrossSlots, Part},
     fan_out::{EachKey, FanOut},
     listed_change::ListedChange,
     reading::KeyReading,
-    rename::Renaming,
-    set_new::SetAllNew,
-    stepwise::Stepwise,
-    stream_turn::StreamTurn,
+    stepwise::procedure_of_steps,
     watch::WatchKeys,
 };
 use crate::{
-    Call, Change, ChangeResult, Command, Draft, KeyRead, ListingQuery, PagedChange, Steps, Weakening,
+    Call, Change, ChangeResult, Command, Draft, KeyRead, ListingQuery, PagedChange, Steps,
     apply::database_of,
-    procedures::paged::{LongSearch, Pieces, StoreWhole},
+    procedures::paged::{LongSearch, StoreWhole},
     reply::ok,
     runner::{Answer, Event, Failure, Impact, Next, Procedure, Query, ReadFor, RunContext},
     strings,
@@ -43,17 +41,21 @@ pub(crate) fn procedure_of(command: Command) -> Option<Box<dyn Procedure>> {
             Box::new(FanOut::new(keys, EachKey::Set(values)))
         }
         Command::Steps(Steps::Watch { keys }) => Box::new(WatchKeys::new(keys)),
-        Command::Steps(Steps::SetNew(new)) => Box::new(SetAllNew::new(new.pairs)),
-        Command::Steps(Steps::Rename(rename)) if rename.crosses_slots() => Box::new(Renaming::new(rename)),
-        Command::Steps(Steps::Rename(rename)) => {
+        Command::Steps(Steps::Rename(rename)) if !rename.crosses_slots() => {
             Box::new(OneChange::new(rename.from.clone(), rename.change(), Impact::Write))
         }
-        Command::Steps(Steps::Pop(pop)) if pop.streams.is_some() => {
-            Box::new(StreamTurn::new(&pop, pop.streams.as_ref()?, None))
+        // A pop takes from one key, and `RESTORE` reads none.
+        Command::Steps(steps) if steps.writes() && !matches!(steps, Steps::Pop(_) | Steps::Restore(_)) => {
+            atomically(steps)
         }
-        Command::Steps(steps) => Box::new(Stepwise::new(steps)),
+        Command::Steps(steps) => procedure_of_steps(steps, Some(atomically)),
         _ => return None,
     })
+}
+
+/// The steps of a command as a transaction of their own.
+pub(super) fn atomically(steps: Steps) -> Box<dyn Procedure> {
+    Box::new(AcrossSlots::of_one(Part::Steps(Command::Steps(steps))))
 }
 
 /// `GET` or `SET`, until it has started.
@@ -83,9 +85,9 @@ impl Procedure for PlainRequest {
 
 /// One command as a change of a stored key.
 #[derive(Debug)]
-pub(super) struct OneChange {
+pub(crate) struct OneChange {
     key: Bytes,
-    /// `None` once it is divided.
+    /// `None` once it has gone on in steps.
     change: Option<Change>,
     /// `None`: the caller has sent the change, and it was too large.
     impact: Option<Impact>,
@@ -95,7 +97,7 @@ pub(super) struct OneChange {
 }
 
 impl OneChange {
-    pub(super) fn new(key: Bytes, change: Change, impact: Impact) -> OneChange {
+    pub(crate) fn new(key: Bytes, change: Change, impact: Impact) -> OneChange {
         OneChange { impact: Some(impact), ..OneChange::too_large(key, change, Bytes::new()) }
     }
 
@@ -108,7 +110,6 @@ impl OneChange {
         if let Some(query) = ListingQuery::of_error(&self.error) {
             return Ok(Next::run(ListedChange::new(key.clone(), change, query)));
         }
-        cx.exceeded = Some(self.error.clone());
         // The change would have read from a majority.
         cx.env.read = cx.env.guard_level();
         if let Some(search) = LongSearch::of(key, &change).filter(LongSearch::writes) {
@@ -120,33 +121,19 @@ impl OneChange {
                 return Ok(Next::run(StoreWhole::new(key.clone(), change, Impact::Conditional)));
             }
             Change::Command(args) => args,
-            Change::Paged(paged) => match *paged {
-                PagedChange::Search { args, .. } => args,
-                _ => return Ok(indivisible),
-            },
+            Change::Paged(ref paged) if let PagedChange::Search { args, .. } = &**paged => args.clone(),
             _ => return Ok(indivisible),
         };
-        if let Some(pieces) = Pieces::of(key, &args) {
-            return Ok(Next::run(pieces));
-        }
         let mut command = Call::parse_in(&args, database_of(key))?.command;
         command.enter(database_of(key));
         match &mut command {
-            Command::Modify { .. } | Command::Steps(Steps::Rename(_)) => return Ok(indivisible),
-            // Its keys would not be a consistent snapshot.
-            command
-                if cx.env.is_namespaced()
-                    && command.key().is_none()
-                    && !matches!(command, Command::Steps(Steps::Restore(_))) =>
-            {
-                return Ok(indivisible);
-            }
-            Command::Delete { .. } | Command::MultiSet { .. } | Command::Steps(Steps::SetNew(_)) => {
-                cx.weaken(Weakening::WriteInPieces)?
-            }
+            Command::Steps(Steps::Restore(_)) => {}
+            // Within a slot, a `RENAME` and a `MSETNX` have no other form. A namespace has no locks.
+            Command::Steps(steps)
+                if !cx.env.is_namespaced() && !matches!(steps, Steps::Rename(_) | Steps::SetNew(_)) => {}
             // The encoding of some reads leaves out their key.
             Command::Get { key: named } | Command::Read { key: named, .. } => named.clone_from(key),
-            _ => {}
+            _ => return Ok(indivisible),
         }
         Ok(procedure_of(command).map_or(indivisible, |procedure| Next::Ask(Query::Run(procedure))))
     }

@@ -2,8 +2,7 @@
 
 use super::single::procedure_of;
 use crate::{
-    Change, ChangeResult, Command, PagedChange, Weakening,
-    change::ChangeRefusal,
+    Change, ChangeResult, Command, Exceeded, PagedChange,
     limits::ENCODING_BYTES,
     reply::{integer, ok},
     runner::{Answer, Environment, Event, Failure, Impact, Next, Procedure, Query, RunContext},
@@ -19,7 +18,7 @@ use clockwise_wire::resp::{Args, Reply};
 /// A larger command that is refused for overload stays refused: its keys would add to the load.
 const CONTENDED_BYTES: usize = 64 * 1024;
 
-/// Beyond the limits of a change the command goes key by key. At a sloppy level it also does so instead of failing.
+/// At a sloppy level the command goes key by key instead of failing.
 #[derive(Debug)]
 pub(super) struct SlotKeys {
     /// `None` once it goes key by key.
@@ -79,13 +78,8 @@ impl SlotKeys {
         SlotKeys { command: Some(command), bytes: 0 }
     }
 
-    fn key_by_key(&mut self, is_too_large: bool, cx: &mut RunContext) -> Result<Next, Failure> {
+    fn key_by_key(&mut self, cx: &mut RunContext) -> Result<Next, Failure> {
         let command = self.command.take().expect("a command is divided once");
-        cx.weaken(if is_too_large && writes(&command) {
-            Weakening::WriteInPieces
-        } else {
-            Weakening::KeyByKey
-        })?;
         (self.bytes, cx.forecast.whole_bytes) = (0, 0);
         Ok(Next::Ask(Query::Run(procedure_of(command).expect("it names its keys"))))
     }
@@ -98,8 +92,10 @@ impl Procedure for SlotKeys {
                 let ((keys, change), limits) =
                     (change_of(command, cx.forecast.whole_bytes > 0), cx.env.limits());
                 self.bytes = change.value_bytes() + keys.len() * ENCODING_BYTES;
-                if keys.len() > limits.batch_keys || self.bytes > limits.echo_bytes() {
-                    return self.key_by_key(true, cx);
+                if keys.len() > limits.batch_keys {
+                    return Err(Failure::exceeding(Exceeded::Keys(limits.batch_keys)));
+                } else if self.bytes > limits.echo_bytes() {
+                    return Err(Failure::exceeding(Exceeded::RequestBytes(limits.change_bytes)));
                 }
                 return Ok(Next::change(
                     &keys[0],
@@ -123,21 +119,18 @@ impl Procedure for SlotKeys {
                 cx.forecast.whole_bytes = bytes.unsigned_abs() as usize;
                 Ok(Next::Continue)
             }
-            Ok(result) if ChangeRefusal::of(&result) == Some(ChangeRefusal::TooLarge) => {
-                self.key_by_key(true, cx)
-            }
             Ok(result) => Ok(Next::Done(Answer::Result(result))),
             // A batch that only reads may have to seal keys. Without room for that, no write can come between the single reads either.
-            Err(Failure::Rejected(Rejected::DiskFull)) if !writes(command) => self.key_by_key(false, cx),
+            Err(Failure::Rejected(Rejected::DiskFull)) if !writes(command) => self.key_by_key(cx),
             Err(failure) if level_of(command, &cx.env).strict => Err(failure),
             Err(Failure::Rejected(Rejected::DiskFull)) if !matches!(command, Command::MultiSet { .. }) => {
-                self.key_by_key(false, cx)
+                self.key_by_key(cx)
             }
             // Steady plain writes of one key can keep the owners from agreeing (rule R51).
             Err(Failure::Rejected(Rejected::Overloaded)) if self.bytes <= CONTENDED_BYTES => {
-                self.key_by_key(false, cx)
+                self.key_by_key(cx)
             }
-            Err(failure) if failure.is_unavailable() => self.key_by_key(false, cx),
+            Err(failure) if failure.is_unavailable() => self.key_by_key(cx),
             Err(failure) => Err(failure),
         }
     }

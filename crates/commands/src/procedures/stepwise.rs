@@ -1,15 +1,17 @@
 //! Runs [`Steps`], which know only whole values, on keys of any slots and values of any size.
 
+use super::stream_turn::StreamTurn;
 use crate::{
-    Change, ChangeResult, PagedChange, Step, StepOutcome, Steps, Weakening,
+    Change, ChangeResult, PagedChange, Step, StepOutcome, Steps,
     change::ChangeRefusal,
     collection::{Collection, ValueType},
     compound::Extent,
     limits::SHARD_VALUE_BYTES,
-    procedures::paged::{Pieces, ReadWhole, StoreWhole},
+    procedures::paged::{ReadWhole, StoreWhole},
+    runner::Query,
     runner::{Answer, Event, Failure, Impact, Next, Procedure, ReadFor, RunContext},
 };
-use alloc::{collections::BTreeMap, vec::Vec};
+use alloc::{boxed::Box, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{Knob, changes::change::Entry, knob, protocol::request::Rejected};
 use clockwise_wire::resp::{Args, Reply};
@@ -17,41 +19,36 @@ use clockwise_wire::resp::{Args, Reply};
 /// The longest command that is sent as one read.
 const ONE_READ_BYTES: Knob = knob!(ONE_READ_BYTES, 2 * 1024 * 1024, 16..=256);
 
+/// Makes a transaction of some steps.
+type Atomically = fn(Steps) -> Box<dyn Procedure>;
+
+/// `atomically` is `None` if the steps run within a transaction.
+pub(super) fn procedure_of_steps(steps: Steps, atomically: Option<Atomically>) -> Box<dyn Procedure> {
+    match &steps {
+        Steps::Pop(pop) if let Some(read) = &pop.streams => Box::new(StreamTurn::new(pop, read, None)),
+        _ => Box::new(Stepwise {
+            steps,
+            atomically,
+            has_begun: false,
+            is_one_read: false,
+            is_transaction: false,
+        }),
+    }
+}
+
 #[derive(Debug)]
-pub(super) struct Stepwise {
+struct Stepwise {
     steps: Steps,
-    /// The key of the last step.
-    key: Bytes,
-    /// The change of the last step, if it can run in pieces.
-    pieces: Option<Pieces>,
-    /// For a key and the digest of its whole value: the digest of the root, which is what the proposer compares.
-    digests: BTreeMap<(Bytes, u128), u128>,
+    atomically: Option<Atomically>,
     has_begun: bool,
     /// The command is under way as one change.
     is_one_read: bool,
-    /// That read has failed, so the sources of one slot are read separately.
-    is_key_by_key: bool,
+    /// That read was too large, and the command is under way as a transaction.
+    is_transaction: bool,
 }
 
 impl Stepwise {
-    pub(super) fn new(steps: Steps) -> Stepwise {
-        Stepwise {
-            steps,
-            key: Bytes::new(),
-            pieces: None,
-            digests: BTreeMap::new(),
-            has_begun: false,
-            is_one_read: false,
-            is_key_by_key: false,
-        }
-    }
-
     fn outcome_of(&mut self, answer: Answer, cx: &RunContext) -> Result<StepOutcome, Failure> {
-        if let Answer::Whole(Some(value), Some(root)) = &answer
-            && self.steps.compares_values()
-        {
-            self.digests.insert((self.key.clone(), value.digest()), root.digest());
-        }
         match answer {
             Answer::Result(result @ ChangeResult::TooLarge(_)) => Err(Failure::of_error(result)),
             Answer::Result(result) => Ok(StepOutcome::Changed(result)),
@@ -89,9 +86,17 @@ impl Stepwise {
         StepOutcome::Begun
     }
 
-    fn read(&mut self, key: Bytes) -> Next {
+    /// The sources of one slot must be from one moment, although they do not fit into one change.
+    fn too_large(&mut self, error: ChangeResult, cx: &RunContext) -> Result<Next, Failure> {
+        let Some(atomically) = self.atomically.filter(|_| !cx.env.is_namespaced()) else {
+            return Err(Failure::of_error(error));
+        };
+        self.is_transaction = true;
+        Ok(Next::Ask(Query::Run(atomically(self.steps.clone()))))
+    }
+
+    fn read(&self, key: Bytes) -> Next {
         let purpose = if self.steps.writes() { ReadFor::Write } else { ReadFor::Derivation };
-        self.key = key.clone();
         match self.steps.extent() {
             // Only a namespace has long strings, and there the command is one change.
             Extent::Root | Extent::String => Next::read(&key, purpose),
@@ -102,17 +107,6 @@ impl Stepwise {
                 Next::run(ReadWhole::new(key, purpose).only(lookup))
             }
         }
-    }
-
-    fn write(&mut self, key: Bytes, mut change: Change) -> Next {
-        if let Change::Transaction(changes) = &mut change
-            && let Some(Change::IfUnchanged { digest: Some(digest) }) = changes.first_mut()
-            && let Some(root) = self.digests.get(&(key.clone(), *digest))
-        {
-            *digest = *root;
-        }
-        self.pieces = if let Change::Command(args) = &change { Pieces::of(&key, args) } else { None };
-        Next::run(StoreWhole::new(key, change, Impact::Conditional))
     }
 }
 
@@ -129,26 +123,29 @@ impl Procedure for Stepwise {
             cx.retries_overload = true;
             return Ok(Next::Continue);
         }
-        self.is_key_by_key |= self.is_one_read && !self.steps.writes();
-        let outcome = match (event, self.pieces.take()) {
-            (Event::Ready, _) => StepOutcome::Begun,
-            (Event::Ended(_, ending), _) if core::mem::take(&mut self.is_one_read) => match ending {
+        let outcome = match event {
+            Event::Ended(_, ending) if self.is_transaction => return ending.map(Next::Done),
+            Event::Ready => StepOutcome::Begun,
+            Event::Ended(_, ending) if core::mem::take(&mut self.is_one_read) => match ending {
                 Ok(Answer::Result(result)) if self.steps.writes() => self.on_selected(result),
                 Ok(Answer::Result(result)) if !result.is_error() => {
                     return Ok(Next::Done(Answer::Result(result)));
                 }
-                // Separate reads take sources of any size, and need no space and perhaps no majority. They find any other error again.
-                Ok(_) | Err(Failure::Rejected(Rejected::RecordTooLarge | Rejected::DiskFull)) => {
-                    StepOutcome::Begun
+                Ok(Answer::Result(result))
+                    if ChangeRefusal::is_limit(&result) && self.atomically.is_some() =>
+                {
+                    return self.too_large(result, cx);
                 }
+                Err(Failure::Rejected(Rejected::RecordTooLarge)) if !self.steps.writes() => {
+                    return self.too_large(ChangeResult::error(Failure::batch_too_large().text()), cx);
+                }
+                // Separate reads take sources of any size, and need no space and perhaps no majority. They find any other error again.
+                Ok(_) | Err(Failure::Rejected(Rejected::DiskFull)) => StepOutcome::Begun,
                 Err(failure) if cx.env.read.strict && !self.steps.writes() => return Err(failure),
                 Err(failure) if failure.is_unavailable() => StepOutcome::Begun,
                 Err(failure) => return Err(failure),
             },
-            (Event::Ended(_, Ok(Answer::Result(ChangeResult::TooLarge(_)))), Some(pieces)) => {
-                return Ok(Next::run(pieces));
-            }
-            (Event::Ended(_, ending), _) => self.outcome_of(ending?, cx)?,
+            Event::Ended(_, ending) => self.outcome_of(ending?, cx)?,
         };
         let step = self.steps.next(outcome);
         // Many small sources add up. The other commands hold few values, or must not pay for a thread with each small step.
@@ -157,14 +154,9 @@ impl Procedure for Stepwise {
         }
         Ok(match step {
             Step::Read(key) => self.read(key),
-            Step::Change(key, change) => self.write(key, change),
+            Step::Change(key, change) => Next::run(StoreWhole::new(key, change, Impact::Conditional)),
             Step::Pause => Next::Yield,
-            Step::Reply(reply) => {
-                if self.is_key_by_key && !matches!(reply, Reply::Error(_)) {
-                    cx.weaken(Weakening::KeyByKey)?;
-                }
-                Next::reply(reply)
-            }
+            Step::Reply(reply) => Next::reply(reply),
         })
     }
 

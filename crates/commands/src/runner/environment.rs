@@ -1,10 +1,11 @@
 //! What the runner knows of its connection and its cluster, and the levels that follow from that.
 
 use crate::{
-    Weakening, WriteNumber,
+    WriteNumber,
     limits::{ChangeLimits, SLOWED_MS},
 };
 use clockwise_core::{
+    base::ids::MemberNumber,
     bug::Bug,
     limits::DEFAULT_TIMEOUT_MS,
     protocol::request::{Level, Need},
@@ -26,10 +27,8 @@ pub struct Environment {
     pub closes_when_cut_off: bool,
     /// How many owners a slot has.
     pub replicas: usize,
-    /// The setting `non-atomic-transactions = refuse`.
-    pub refuses_non_atomic: bool,
-    /// The setting `writes-in-pieces = refuse`.
-    pub refuses_pieces: bool,
+    /// This server, which coordinates the transactions across slots.
+    pub server: MemberNumber,
     /// The database of the connection. See [`Environment::within`].
     pub database: Database,
     /// Whether the user may list and delete all keys of its namespace.
@@ -71,8 +70,7 @@ impl Environment {
             deadline_ms: None,
             closes_when_cut_off: false,
             replicas: 3,
-            refuses_non_atomic: false,
-            refuses_pieces: false,
+            server: MemberNumber(0),
             database: Database::ZERO,
             has_all_keys: true,
             accepts_lease: false,
@@ -126,7 +124,6 @@ impl Environment {
             ReadFor::Copies(copies) => Level { need: Need::Count(copies), strict: true },
             ReadFor::Transfer => Level::MAJORITY,
             _ if is_watched => self.guard_level(),
-            ReadFor::Write if self.bug.is(Bug::SourceReadSloppily) => self.read,
             ReadFor::Write => self.guard_level(),
             ReadFor::Derivation => self.majority_level(),
             ReadFor::Client | ReadFor::ClientValue => self.read,
@@ -135,7 +132,7 @@ impl Environment {
 
     /// Whether a change, which a majority confirms, may stand for a read of the connection.
     pub(crate) fn reads_in_changes(&self) -> bool {
-        self.read.need != Need::EachQuorum && self.read.need.of(self.replicas) <= self.replicas / 2 + 1
+        self.is_within_majority(self.read)
     }
 
     /// Whether a command without progress since `since_ms` should keep waiting. Times are wall-clock milliseconds.
@@ -143,11 +140,12 @@ impl Environment {
         wall_ms.abs_diff(since_ms) < self.deadline_ms.unwrap_or(SLOWED_MS)
     }
 
-    pub(crate) fn refuses(&self, weakening: Weakening) -> bool {
-        match weakening {
-            Weakening::NonAtomicTransaction | Weakening::WatchAcrossSlots => self.refuses_non_atomic,
-            Weakening::WriteInPieces => self.refuses_pieces,
-            Weakening::KeyByKey => false,
-        }
+    /// Whether a majority of the owners is enough for the connection's writes.
+    pub(crate) fn writes_at_majority(&self) -> bool {
+        self.is_within_majority(self.write)
+    }
+
+    fn is_within_majority(&self, level: Level) -> bool {
+        level.need != Need::EachQuorum && level.need.of(self.replicas) <= self.replicas / 2 + 1
     }
 }

@@ -5,7 +5,7 @@
 //! codes: `UNKNOWN`, because the write may have been applied; `READTIMEOUT`, because each attempt takes until the
 //! deadline; and all errors that a retry would not change.
 
-use crate::{ChangeResult, Exceeded, Weakening, limits::GATHER_BYTES};
+use crate::{ChangeResult, Exceeded, limits::GATHER_BYTES};
 use alloc::{borrow::ToOwned, format, string::String};
 use bytes::Bytes;
 use clockwise_core::{
@@ -14,10 +14,8 @@ use clockwise_core::{
 };
 use clockwise_wire::{error::WireError, resp::Reply};
 
-const NOT_ATOMIC: &str = "ERR the transaction cannot be atomic: it is too large, or has a command that must run by itself, and \
-                          the setting non-atomic-transactions is refuse; nothing was applied";
-const NO_PIECES: &str = "TOOLARGE the command is too large to be atomic, and the setting writes-in-pieces is refuse; nothing was applied";
-
+const LOCKED: &str = "TRYAGAIN other transactions across slots have held a key for too long; nothing was applied. `clockwise keys \
+                      --locked` shows what blocks a key";
 const NO_QUORUM_REMEDY: &str = "too few of the key's owners answer; nothing was applied. Bring them back: `clockwise status` names \
                                 them. Data that must stay writable without them needs CW.SET or the level quorum:sloppy";
 
@@ -32,10 +30,8 @@ pub enum Failure {
     Refused(Bytes),
     /// Not applied, because a watched key was written. The reply is null.
     Conflict,
-    /// Not applied, because the settings forbid this weaker guarantee.
-    Forbidden(Weakening),
-    /// Not applied, because an earlier part of the transaction has failed.
-    Skipped,
+    /// Not applied, because another client has locked or written this key during an attempt.
+    Blocked(Bytes),
     /// Applied in part, before this error.
     InPart(Bytes),
     /// May have been applied.
@@ -70,7 +66,11 @@ impl Failure {
 
     /// What [`Rejected::RecordTooLarge`] means for a read-modify-write. The commands have counted its keys before.
     pub fn batch_too_large() -> Failure {
-        Failure::Refused(Exceeded::RecordBytes(clockwise_core::limits::BATCH_BYTES).text().into())
+        Failure::exceeding(Exceeded::RecordBytes(clockwise_core::limits::BATCH_BYTES))
+    }
+
+    pub(crate) fn exceeding(limit: Exceeded) -> Failure {
+        Failure::Refused(limit.text().into())
     }
 
     /// The failure for a result that is an error.
@@ -116,12 +116,7 @@ impl Failure {
                 String::from_utf8_lossy(text)
             ),
             Failure::Conflict => "ERR another client has written a watched key".into(),
-            Failure::Skipped => {
-                "TRYAGAIN this command was not applied, because an earlier part of its transaction has failed"
-                    .into()
-            }
-            Failure::Forbidden(Weakening::WriteInPieces) => NO_PIECES.into(),
-            Failure::Forbidden(_) => NOT_ATOMIC.into(),
+            Failure::Blocked(_) => LOCKED.into(),
             Failure::Unknown { required, acked } => {
                 format!("UNKNOWN required={required} acked={acked} applied=maybe")
             }
@@ -163,6 +158,7 @@ impl Failure {
                 "DAMAGED this server's copy of the key is damaged and no other replica answered; if none is left, `clockwise \
                  force-complete` accepts the loss"
             },
+            Rejected::Locked => LOCKED,
             Rejected::BadRequest => "ERR key, value or level out of bounds",
         }
         .to_owned()

@@ -1,28 +1,28 @@
 //! Runs every command that needs several requests, without I/O. Server, HTTP and simulator drive the same [`Runner`].
 //!
 //! A command is a tree of [procedures](Procedure), which choose requests. The runner alone gives each request its level, sends it
-//! again after overload, attaches the guards of `WATCH`, and turns a failure after a write into `UNKNOWN`.
+//! again after overload, makes it a prepare inside a transaction across slots, and turns a failure after a write into `UNKNOWN`.
 
+mod attempt;
 mod environment;
 mod failure;
-mod guards;
+mod prepares;
 mod procedure;
-mod read_sets;
 mod repeats;
 mod requests;
 mod retry;
 
+pub(crate) use attempt::OpenAttempt;
 pub use environment::Environment;
 pub(crate) use environment::ReadFor;
 pub use failure::Failure;
-pub(crate) use guards::{Guard, Guards};
-pub use procedure::{Answer, CommandResult, Ending, Forecast};
+pub use procedure::{Answer, CommandResult, Ending, Forecast, TransactionReport};
 pub(crate) use procedure::{Event, Impact, Next, Procedure, Query, RunContext};
 pub(crate) use requests::ending_of;
 pub use requests::{Arrival, Dispatch};
 
 use crate::{
-    FlushScope, Watched, Weakening,
+    FlushScope, Watched,
     limits::{RUN_WINDOW, SHARD_VALUE_BYTES},
 };
 use alloc::{boxed::Box, collections::VecDeque, vec::Vec};
@@ -90,15 +90,13 @@ impl Runner {
         let cx = RunContext {
             env,
             wall_ms: 0,
-            guards: Guards::default(),
-            read_sets: Default::default(),
+            attempt: None,
             forecast: Forecast::default(),
             reply_room: None,
             work_bytes: 0,
             retries_overload: false,
             is_cancelled: false,
-            exceeded: None,
-            weakenings: Vec::new(),
+            transactions: TransactionReport::default(),
             flushes: Vec::new(),
         };
         let mut runner = Runner {
@@ -249,7 +247,7 @@ impl Runner {
 
     /// The memory of the command's values, in bytes.
     pub fn memory_bytes(&self) -> usize {
-        self.bytes + self.cx.read_sets.memory_bytes()
+        self.bytes
     }
 
     /// The memory that the command is going to need.
@@ -272,9 +270,9 @@ impl Runner {
         self.cx.work_bytes > SHARD_VALUE_BYTES
     }
 
-    /// The guarantees of Redis that the command did not get.
-    pub fn weakenings(&self) -> &[Weakening] {
-        &self.cx.weakenings
+    /// What the transactions across slots within the command have done.
+    pub fn transactions(&self) -> &TransactionReport {
+        &self.cx.transactions
     }
 
     /// The flushes within the command's scripts and transactions.
@@ -299,6 +297,7 @@ impl Runner {
         frame.open -= 1;
         frame.effect = frame.effect.max(effect);
         self.ready.retain(|other| *other != id);
+        self.sleeping.retain(|other| *other != id);
         self.deliver(id, Event::Ended(tag, ending), thread);
     }
 
@@ -336,7 +335,7 @@ impl Runner {
         self.frames[caller.0].open += 1;
         match query {
             Query::Run(procedure) => self.push_frame(procedure, Some(caller)),
-            query => self.requests.add(caller, query, &self.cx),
+            query => self.requests.add(caller, query, &mut self.cx),
         }
     }
 

@@ -1,16 +1,18 @@
 //! The interface between the runner and the commands that it runs.
 
 use super::{
+    attempt::OpenAttempt,
     environment::{Environment, ReadFor},
     failure::Failure,
-    guards::Guards,
-    read_sets::ReadSets,
 };
-use crate::{Change, ChangeResult, Fault, FlushScope, Watched, Weakening};
+use crate::{
+    Change, ChangeResult, FlushScope, Watched,
+    change::lock_step::{LockAnswer, LockStep},
+};
 use alloc::{boxed::Box, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
-    changes::change::Entry,
+    changes::{change::Entry, transaction::AttemptId},
     protocol::request::{KeyPage, ListRequest, Op},
     records::counts::{DatabaseCounts, KeyTally},
     records::version::Record,
@@ -86,6 +88,8 @@ pub(crate) enum Query {
     /// A change of the first of these keys, whose client may wait for all of them.
     Await(Vec<Bytes>, Change, Impact),
     Change(Bytes, Change, Impact),
+    /// A request of the protocol of transactions, which is answered with [`Answer::Encoded`].
+    Encoded(Bytes, Bytes, Impact),
     /// The runner sets level and timeout.
     List(ListRequest, ReadFor),
     Count {
@@ -93,6 +97,12 @@ pub(crate) enum Query {
         expiring: bool,
     },
     Run(Box<dyn Procedure>),
+}
+
+impl Query {
+    pub(crate) fn step(key: Bytes, attempt: AttemptId, step: &LockStep, impact: Impact) -> Query {
+        Query::Encoded(key, step.encode(attempt), impact)
+    }
 }
 
 /// What a request does to the data of clients. Retries and the outcome of the command follow from that.
@@ -106,6 +116,12 @@ pub(crate) enum Impact {
     Conditional,
     /// A write that takes effect once, however often it is sent.
     Idempotent,
+    /// A prepare, which must not arrive twice, and has no effect without a commit.
+    Prepare,
+    /// It keeps a pending record from being aborted, and is no progress of the command.
+    Renewal,
+    /// It may commit a transaction across slots, and must not arrive twice. Its procedure judges the outcome.
+    Decisive,
 }
 
 /// How a query or a whole command ends.
@@ -121,6 +137,8 @@ pub enum Answer {
     Result(ChangeResult),
     /// The replies of several commands.
     Results(Vec<CommandResult>),
+    /// The reply to a request of the protocol of transactions.
+    Encoded(Bytes),
     /// What a read has found.
     Record(Record),
     /// The same without its versions.
@@ -160,6 +178,21 @@ impl Answer {
         }
     }
 
+    /// The encoded reply for each transaction of a group.
+    pub fn into_replies(self) -> Vec<Bytes> {
+        let Answer::Results(results) = self else { return Vec::new() };
+        results.into_iter().map_while(|result| Some(result.ok()?.encode())).collect()
+    }
+
+    /// The answer to a step of an attempt, whose refusal is a failure.
+    pub(crate) fn into_lock_answer(self) -> Result<LockAnswer, Failure> {
+        match if let Answer::Encoded(bytes) = self { LockAnswer::decode(bytes) } else { None } {
+            Some(LockAnswer::Blocked(key)) => Err(Failure::Blocked(key)),
+            Some(LockAnswer::Refused(error)) => Err(Failure::Refused(error)),
+            answer => answer.ok_or_else(Failure::mismatch),
+        }
+    }
+
     pub(crate) fn into_record(self) -> Result<Record, Failure> {
         if let Answer::Record(record) = self { Ok(record) } else { Err(Failure::mismatch()) }
     }
@@ -193,13 +226,24 @@ pub struct Forecast {
     pub rest_bytes: usize,
 }
 
+/// What the transactions across slots within a command have done.
+#[derive(Clone, Default, Debug)]
+pub struct TransactionReport {
+    /// Transactions across slots that have committed.
+    pub commits: u32,
+    /// Attempts that have failed, and were followed by another.
+    pub retries: u32,
+    /// The written keys whose locks other servers resolve, for `WAIT`.
+    pub keys: Vec<Bytes>,
+}
+
 /// What all procedures of one command share.
 #[derive(Debug)]
 pub(crate) struct RunContext {
     pub(crate) env: Environment,
     pub(crate) wall_ms: u64,
-    pub(crate) guards: Guards,
-    pub(crate) read_sets: ReadSets,
+    /// Inside a transaction across slots.
+    pub(crate) attempt: Option<Box<OpenAttempt>>,
     pub(crate) forecast: Forecast,
     /// For a paced round: the most bytes of results that its client can take now.
     pub(crate) reply_room: Option<usize>,
@@ -209,27 +253,11 @@ pub(crate) struct RunContext {
     pub(crate) retries_overload: bool,
     /// A write has failed after its client had gone, so no later command may start (rule R72).
     pub(crate) is_cancelled: bool,
-    /// The error that names the last limit which the command has passed.
-    pub(crate) exceeded: Option<Bytes>,
-    pub(super) weakenings: Vec<Weakening>,
+    pub(crate) transactions: TransactionReport,
     pub(crate) flushes: Vec<FlushScope>,
 }
 
 impl RunContext {
-    /// Must be called before a command gives up a guarantee. Fails if the settings forbid that.
-    pub(crate) fn weaken(&mut self, weakening: Weakening) -> Result<(), Failure> {
-        if self.env.is_namespaced() {
-            return Err(Failure::Refused(self.exceeded.take().unwrap_or(Fault::TooLarge.text().into())));
-        }
-        if self.env.refuses(weakening) {
-            return Err(Failure::Forbidden(weakening));
-        }
-        if !self.weakenings.contains(&weakening) {
-            self.weakenings.push(weakening);
-        }
-        Ok(())
-    }
-
     pub(crate) fn random(&mut self) -> u64 {
         self.env.seed = self.env.seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
         self.env.seed ^ self.env.seed >> 32

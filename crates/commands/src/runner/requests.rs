@@ -1,24 +1,21 @@
-//! The requests of one command from their query to their ending: levels, guards and retries.
+//! The requests of one command from their query to their ending: levels, prepares and retries.
 
 use super::{
     environment::{Environment, ReadFor},
     failure::Failure,
-    guards::Guards,
+    prepares::SentPrepare,
     procedure::{Answer, Ending, Impact, Query, RunContext},
-    read_sets::PieceReads,
     repeats::NumberedWrites,
     retry::{self, RetryAction, RetryFacts, RetryState},
 };
 use crate::{
-    Change, ChangeResult, PagedChange, Watched,
-    change::{numbered::Attempt, piece::OVERTAKEN},
-    limits::RUN_WINDOW,
-    reply::integer,
-    without_envelope,
+    Change, ChangeResult, PagedChange, Watched, change::numbered::Attempt, limits::RUN_WINDOW,
+    reply::integer, without_envelope,
 };
 use alloc::{boxed::Box, collections::VecDeque, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
+    bug::Bug,
     changes::awaited,
     changes::change::{Entry, READ_ONLY},
     protocol::request::{AttemptKind, Detail, Level, ListRequest, Op, Outcome, Rejected, Request},
@@ -70,23 +67,15 @@ pub(super) enum WriteEffect {
     Unknown,
 }
 
-/// The guards of `WATCH` that a change carries.
-#[derive(Debug)]
-struct AttachedGuards {
-    /// Those that still apply once the change has taken effect.
-    remaining: Guards,
-    /// The change became a transaction only to carry the guards, so its result must be unwrapped.
-    is_wrapped: bool,
-}
-
 #[derive(Debug)]
 struct OpenQuery {
     caller: Caller,
     dispatch: Dispatch,
     impact: Impact,
     detail: Detail,
-    guards: Option<AttachedGuards>,
-    piece: Option<PieceReads>,
+    /// The reply is no [`ChangeResult`].
+    is_encoded: bool,
+    prepare: Option<SentPrepare>,
     /// The further keys of an [`Op::Await`].
     awaited: Vec<Bytes>,
     retry: RetryState,
@@ -102,7 +91,7 @@ impl OpenQuery {
         request
     }
 
-    fn ending(&self, mut outcome: Outcome, numbered: &NumberedWrites, cx: &mut RunContext) -> Ending {
+    fn ending(&self, mut outcome: Outcome, numbered: &NumberedWrites, cx: &RunContext) -> Ending {
         if self.retry.is_numbered() {
             match (&mut outcome, self.retry.attempt() == AttemptKind::Repeat) {
                 (Outcome::Changed(changed), is_repeat) => match Attempt::result_of_repeat(&changed.reply) {
@@ -111,7 +100,8 @@ impl OpenQuery {
                     None if is_repeat => {
                         return Err(match ChangeResult::decode(&changed.reply) {
                             Some(ChangeResult::Reply(Reply::Error(error))) => Failure::Refused(error),
-                            _ => Failure::Skipped,
+                            // The result is lost. A refusal would be stored in its place.
+                            _ => Failure::Rejected(Rejected::BadRequest),
                         });
                     }
                     None => {}
@@ -128,13 +118,12 @@ impl OpenQuery {
                 return Ok(Answer::Result(result));
             }
         }
-        if let (Some(reads), Outcome::Changed(changed)) = (&self.piece, &mut outcome)
-            && !cx.read_sets.take_report(reads, &mut changed.reply)
-        {
-            return Err(Failure::Refused(OVERTAKEN.into()));
-        }
         match (&self.dispatch, outcome) {
-            // The procedure can divide the change, as if the commands had noticed the limit.
+            (_, Outcome::Changed(changed)) if self.is_encoded => Ok(Answer::Encoded(changed.reply)),
+            (_, Outcome::Rejected(Rejected::RecordTooLarge)) if self.is_encoded => {
+                Err(Failure::batch_too_large())
+            }
+            // The procedure may run the change in steps, as if the commands had noticed the limit.
             (
                 Dispatch::Request(Request { op: Op::Rmw { change }, .. }),
                 Outcome::Rejected(Rejected::RecordTooLarge),
@@ -166,8 +155,9 @@ pub(super) struct OpenRequests {
 }
 
 impl OpenRequests {
-    pub(super) fn add(&mut self, caller: Caller, query: Query, cx: &RunContext) {
-        let (env, mut guards, mut piece, mut awaited) = (&cx.env, None, None, Vec::new());
+    pub(super) fn add(&mut self, caller: Caller, query: Query, cx: &mut RunContext) {
+        let (query, prepare) = as_prepare(query, cx);
+        let (env, mut awaited, is_encoded) = (&cx.env, Vec::new(), matches!(query, Query::Encoded(..)));
         let request = |key, op, level| Request { key, op, level, timeout_ms: env.timeout_ms };
         let relaxed = |level: Level| Level { strict: level.strict && !self.accepts_lease, ..level };
         let detail = match query {
@@ -180,10 +170,7 @@ impl OpenRequests {
                     env.level_of(purpose, self.watched.get(&key).is_some_and(|watch| !watch.is_sloppy()));
                 (Dispatch::Request(request(key, Op::Get, relaxed(level))), Impact::Read)
             }
-            Query::Write(key, op) => {
-                assert!(!cx.guards.cover(&key), "a plain write cannot carry guards");
-                (Dispatch::Request(request(key, op, env.write)), Impact::Write)
-            }
+            Query::Write(key, op) => (Dispatch::Request(request(key, op, env.write)), Impact::Write),
             Query::Await(mut keys, change, impact) => {
                 awaited = keys.split_off(1);
                 (awaiting(keys.remove(0), &change, impact, env), impact)
@@ -192,16 +179,13 @@ impl OpenRequests {
                 let change = encode_unseen(&change, env);
                 (Dispatch::Unseen(request(key, Op::Rmw { change }, relaxed(Level::MAJORITY))), Impact::Unseen)
             }
-            Query::Change(key, mut change, impact) => {
-                if cx.guards.cover(&key) {
-                    guards = Some(AttachedGuards {
-                        remaining: cx.guards.after(&key, &change).compared_at(cx.wall_ms),
-                        is_wrapped: !matches!(change, Change::Transaction(_)),
-                    });
-                    change = cx.guards.attach(&key, change);
-                }
-                let (change, reads) = cx.read_sets.encode(&key, &change, env);
-                piece = reads;
+            Query::Change(key, change, impact) => {
+                (Dispatch::Request(request(key, Op::Rmw { change: change.encode() }, env.write)), impact)
+            }
+            Query::Encoded(key, change, impact @ (Impact::Unseen | Impact::Renewal)) => {
+                (Dispatch::Unseen(request(key, Op::Rmw { change }, Level::MAJORITY)), impact)
+            }
+            Query::Encoded(key, change, impact) => {
                 (Dispatch::Request(request(key, Op::Rmw { change }, env.write)), impact)
             }
             Query::List(list, purpose) => {
@@ -218,8 +202,8 @@ impl OpenRequests {
             dispatch,
             impact,
             detail,
-            guards,
-            piece,
+            is_encoded,
+            prepare,
             awaited,
             since_ms: cx.wall_ms,
         };
@@ -377,10 +361,10 @@ impl OpenRequests {
         };
         match &ending {
             Err(failure) if self.schedule_retry(id, failure, cx) => return None,
-            Err(_) => {}
-            Ok(_) => self.progress_ms = cx.wall_ms,
+            Ok(_) if self.open[id].impact != Impact::Renewal => self.progress_ms = cx.wall_ms,
+            _ => {}
         }
-        let OpenQuery { caller, impact, guards, retry, dispatch, .. } = self.open.remove(id);
+        let OpenQuery { caller, impact, prepare, retry, dispatch, .. } = self.open.remove(id);
         if retry.is_numbered()
             && let Dispatch::Request(mut request) = dispatch
         {
@@ -393,20 +377,8 @@ impl OpenRequests {
         {
             ending = Err(Failure::cancelled());
         }
-        match (&guards, &mut ending) {
-            (Some(_), Ok(Answer::Result(ChangeResult::Conflict))) => {
-                // The rest of the command is a rollback, which must not be guarded.
-                cx.guards = Guards::default();
-                ending = Err(Failure::Conflict);
-            }
-            (Some(guards), Ok(Answer::Result(ChangeResult::Transaction(results)))) if guards.is_wrapped => {
-                ending = results.pop().map(Answer::Result).ok_or_else(Failure::mismatch);
-            }
-            _ => {}
-        }
-        if let Ok(Answer::Result(ChangeResult::TooLarge(oversized))) = &ending {
-            // A copy, so that the change in the result is freed.
-            cx.exceeded = Some(Bytes::copy_from_slice(&oversized.error));
+        if let Some((sent, attempt)) = prepare.zip(cx.attempt.as_mut()) {
+            ending = attempt.prepared(sent, ending, cx.env.bug);
         }
         let is_refused =
             matches!(&ending, Ok(Answer::Result(result)) if result.is_error()) || ending.is_err();
@@ -422,13 +394,8 @@ impl OpenRequests {
             _ => {}
         }
         let effect = effect_of(impact, &ending);
-        self.may_have_applied |= effect != WriteEffect::Nothing;
-        if effect == WriteEffect::Applied {
-            self.has_applied = true;
-            if let Some(guards) = guards {
-                cx.guards = guards.remaining;
-            }
-        }
+        self.may_have_applied |= effect != WriteEffect::Nothing || impact == Impact::Decisive;
+        self.has_applied |= effect == WriteEffect::Applied;
         Some((caller, ending, effect))
     }
 
@@ -442,7 +409,11 @@ impl OpenRequests {
             query.since_ms = query.since_ms.max(cx.wall_ms.saturating_sub(cx.env.timeout_ms));
         }
         let facts = RetryFacts {
-            impact: query.impact,
+            impact: if query.prepare.is_some() && cx.env.bug.is(Bug::PrepareResent) {
+                Impact::Unseen
+            } else {
+                query.impact
+            },
             is_namespaced,
             is_cancelled: cx.is_cancelled,
             closes_when_cut_off: cx.env.closes_when_cut_off,
@@ -471,6 +442,22 @@ impl OpenRequests {
         self.retry_queue.push(id);
         true
     }
+}
+
+/// Inside a transaction across slots, each read and change is a prepare. The pages of a load belong to no key yet.
+fn as_prepare(query: Query, cx: &mut RunContext) -> (Query, Option<SentPrepare>) {
+    let Some(attempt) = &mut cx.attempt else { return (query, None) };
+    let (key, change) = match &query {
+        Query::Change(_, Change::Paged(paged), _) if matches!(**paged, PagedChange::Load { .. }) => {
+            return (query, None);
+        }
+        Query::Change(key, change, _) => (key, change.encode()),
+        Query::Read(key, _) => (key, Bytes::new()),
+        Query::Encoded(..) => return (query, None),
+        other => unreachable!("no command in a transaction waits, lists or writes plainly: {other:?}"),
+    };
+    let (prepare, sent) = attempt.prepare(key, change);
+    (Query::Encoded(key.clone(), prepare, Impact::Prepare), Some(sent))
 }
 
 /// The request of a client that may wait.
@@ -521,7 +508,9 @@ pub(crate) fn ending_of(outcome: Outcome) -> Ending {
 
 fn effect_of(impact: Impact, ending: &Ending) -> WriteEffect {
     match (impact, ending) {
-        (Impact::Read | Impact::Unseen, _) => WriteEffect::Nothing,
+        (Impact::Read | Impact::Unseen | Impact::Prepare | Impact::Renewal | Impact::Decisive, _) => {
+            WriteEffect::Nothing
+        }
         (_, Err(Failure::Unknown { .. })) => WriteEffect::Unknown,
         (_, Err(_)) => WriteEffect::Nothing,
         (_, Ok(Answer::Result(result))) if result.is_error() || *result == ChangeResult::Conflict => {

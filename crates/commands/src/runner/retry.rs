@@ -139,7 +139,7 @@ fn after_unknown(state: RetryState, unknown: UnknownOutcome, facts: RetryFacts) 
     let is_harmless = match facts.impact {
         Impact::Unseen | Impact::Idempotent => true,
         Impact::Read => facts.is_namespaced,
-        Impact::Write | Impact::Conditional => false,
+        Impact::Write | Impact::Conditional | Impact::Prepare | Impact::Renewal | Impact::Decisive => false,
     };
     match state {
         Numbered | NumberedUnknown(_) => (NumberedUnknown(unknown), RetryAction::Repeat),

@@ -30,13 +30,11 @@ const fn eval(name: &'static str, flags: &[Flag], key_flags: &'static [KeyFlag])
 }
 
 pub(crate) static EVAL: CommandSpec = eval("eval", &[], &[Rw, Access, Update])
-    .hands_over(HandOver::Always)
     .args(-3, "script numkeys [key [key ...]] [arg [arg ...]]")
     .docs("2.6.0", "Runs a Lua script on keys of one slot; all that it writes takes effect at once")
     .parse(|args| parse_eval(args, Source::Text, false));
 
 pub(crate) static EVALSHA: CommandSpec = eval("evalsha", &[], &[Rw, Access, Update])
-    .hands_over(HandOver::Always)
     .args(-3, "sha1 numkeys [key [key ...]] [arg [arg ...]]")
     .docs("2.6.0", "Runs a script that this server knows, by its SHA-1 digest")
     .parse(|args| parse_eval(args, Source::Digest, false));

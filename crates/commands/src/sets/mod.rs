@@ -33,7 +33,7 @@ const fn write_row(name: &'static str, flags: &[crate::Flag]) -> CommandSpec {
 }
 
 pub(crate) static SADD: CommandSpec = write_row("sadd", &[DenyOom, Fast])
-    .split(Division::counted(1))
+    .small_reply()
     .args(-3, "key member [member ...]")
     .docs("1.0.0", "Adds members to a set, and answers how many are new")
     .key_flags(&[Rw, Insert])
@@ -100,7 +100,7 @@ fn in_page_order(old: &Collection, args: &Args) -> Result<Collection, WireError>
 }
 
 pub(crate) static SREM: CommandSpec = write_row("srem", &[Fast])
-    .split(Division::counted(1))
+    .small_reply()
     .args(-3, "key member [member ...]")
     .docs("1.0.0", "Removes members from a set, and answers how many existed")
     .key_flags(&[Rw, Delete])
@@ -108,7 +108,6 @@ pub(crate) static SREM: CommandSpec = write_row("srem", &[Fast])
     .event(KeyEvent::OnChange("srem"));
 
 pub(crate) static SPOP: CommandSpec = write_row("spop", &[Fast])
-    .split(Division::Pop { arguments: 3 })
     .args(-2, "key [count]")
     .docs("1.0.0", "Removes and answers random members of a set")
     .key_flags(&[Rw, Access, Delete])
@@ -151,10 +150,9 @@ fn pop(draft: &mut Draft, count: usize) -> Result<Vec<Reply>, WireError> {
 }
 
 pub(crate) static SMOVE: CommandSpec = write_row("smove", &[Fast])
-    .split(Division::Never)
     .moves(MoveKind::Member)
     .args(4, "source destination member")
-    .docs("1.0.0", "Moves a member from a set to a set; both keys must be in one slot")
+    .docs("1.0.0", "Moves a member from a set to a set")
     .key_range(1, 2, 1)
     .key_flags(&[Rw, Access, Delete])
     .flags_by_key(|_, index| if index == 1 { &[Rw, Access, Delete] } else { &[Rw, Insert] })

@@ -15,8 +15,8 @@ use clockwise_wire::{
 };
 
 pub(crate) static ZADD: CommandSpec = writes("zadd", &[DenyOom, Fast])
-    .split(Division::Items { options: &["nx", "xx", "gt", "lt", "ch"], width: 2, sums_replies: true })
-    .hands_over(HandOver::Always)
+    .small_reply()
+    .enqueues()
     .args(-4, "key [NX|XX] [GT|LT] [CH] [INCR] score member [score member ...]")
     .docs("1.2.0", "Adds members or changes their scores; answers how many are new")
     .key_flags(&[Rw, Update])
@@ -32,7 +32,6 @@ pub(crate) fn zadd(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
 }
 
 pub(crate) static ZINCRBY: CommandSpec = writes("zincrby", &[DenyOom, Fast])
-    .split(Division::Never)
     .args(4, "key increment member")
     .docs("1.2.0", "Adds a number to the score of a member, and answers the sum")
     .modify(|args, draft| add(Options { increments: true, ..Options::read(args) }, args, draft))

@@ -94,7 +94,7 @@ fn rank(spec: &CommandSpec, args: &Args, draft: &Draft) -> Result<Reply, WireErr
 }
 
 pub(crate) static ZREM: CommandSpec = writes("zrem", &[Fast])
-    .split(Division::counted(1))
+    .small_reply()
     .args(-3, "key member [member ...]")
     .docs("1.2.0", "Removes members, and answers how many existed")
     .key_flags(&[Rw, Delete])
@@ -119,7 +119,6 @@ pub(crate) static ZSCAN: CommandSpec = reads("zscan", &[])
     });
 
 pub(crate) static ZPOPMIN: CommandSpec = writes("zpopmin", &[Fast])
-    .split(Division::Pop { arguments: 3 })
     .args(-2, "key [count]")
     .docs("5.0.0", "Removes and answers the members with the lowest scores")
     .key_flags(&[Rw, Access, Delete])
@@ -127,7 +126,6 @@ pub(crate) static ZPOPMIN: CommandSpec = writes("zpopmin", &[Fast])
     .event(KeyEvent::OnChange("zpopmin"));
 
 pub(crate) static ZPOPMAX: CommandSpec = writes("zpopmax", &[Fast])
-    .split(Division::Pop { arguments: 3 })
     .args(-2, "key [count]")
     .docs("5.0.0", "Removes and answers the members with the highest scores")
     .key_flags(&[Rw, Access, Delete])

@@ -131,7 +131,6 @@ fn count(by: By, args: &Args, draft: &Draft) -> Result<Reply, WireError> {
 }
 
 pub(crate) static ZREMRANGEBYRANK: CommandSpec = writes("zremrangebyrank", &[])
-    .split(Division::Ranks)
     .args(4, "key start stop")
     .docs("2.0.0", "Removes the members between two ranks, and answers their number")
     .key_flags(&[Rw, Delete])
@@ -139,7 +138,6 @@ pub(crate) static ZREMRANGEBYRANK: CommandSpec = writes("zremrangebyrank", &[])
     .event(KeyEvent::OnChange("zremrangebyrank"));
 
 pub(crate) static ZREMRANGEBYSCORE: CommandSpec = writes("zremrangebyscore", &[])
-    .split(Division::Span)
     .args(4, "key min max")
     .docs("1.2.0", "Removes the members between two scores, and answers their number")
     .key_flags(&[Rw, Delete])
@@ -147,7 +145,6 @@ pub(crate) static ZREMRANGEBYSCORE: CommandSpec = writes("zremrangebyscore", &[]
     .event(KeyEvent::OnChange("zremrangebyscore"));
 
 pub(crate) static ZREMRANGEBYLEX: CommandSpec = writes("zremrangebylex", &[])
-    .split(Division::Span)
     .args(4, "key min max")
     .docs(
         "2.8.9",
@@ -161,7 +158,7 @@ fn remove(by: By, args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
     let span = Span::parse(by, args, 2, 3)?;
     let set = sorted_set(draft)?;
     let ranks = span.ranks(&set, false, Page::ALL)?;
-    let removed = ranks.len().min(draft.removal_limit().unwrap_or(usize::MAX));
-    draft.remove_range(set, ranks.start..ranks.start + removed)?;
+    let removed = ranks.len();
+    draft.remove_range(set, ranks)?;
     Ok(integer(removed))
 }

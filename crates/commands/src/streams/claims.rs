@@ -27,7 +27,6 @@ const EXAMINED_PER_COUNT: usize = 10;
 const BAD_COUNT: &str = "ERR COUNT must be > 0";
 
 pub(crate) static XCLAIM: CommandSpec = write("xclaim", Group::Stream, &[Fast], Metric::StreamWrite)
-    .split(Division::Never)
     .args(
         -6,
         "key group consumer min-idle-ms entry-id [entry-id ...] [IDLE ms] [TIME unix-milliseconds] [RETRYCOUNT count] \
@@ -41,7 +40,6 @@ pub(crate) static XCLAIM: CommandSpec = write("xclaim", Group::Stream, &[Fast], 
     .event(KeyEvent::NewConsumer);
 
 pub(crate) static XAUTOCLAIM: CommandSpec = write("xautoclaim", Group::Stream, &[Fast], Metric::StreamWrite)
-    .split(Division::Never)
     .args(-6, "key group consumer min-idle-ms start-id [COUNT count] [JUSTID]")
     .docs("6.2.0", "Searches for idle pending entries, and gives them to a consumer")
     .complexity("O(M log N) for a COUNT of M and N entries")

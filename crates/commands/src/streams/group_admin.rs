@@ -3,7 +3,7 @@
 use super::{
     arguments::{ALL_IDS, id_or_end, word},
     group::{OpenGroup, owned_ids},
-    open::{ItemWrites, OpenStream, leading},
+    open::{ItemWrites, OpenStream},
     replies::{no_group, subcommand_syntax},
 };
 use crate::{
@@ -11,7 +11,7 @@ use crate::{
     args::{integer_at, is},
     command::row::*,
     compound::stream_read::{id_at, name_at},
-    reply::{empty_array, error, integer, ok},
+    reply::{error, integer, ok},
     stream_form::{GroupPosition, items::ItemKey},
 };
 use alloc::vec::Vec;
@@ -30,43 +30,42 @@ const FEW_PENDING: Knob = knob!(FEW_PENDING, 128, 1..=2);
 /// ... or where they alternate with those of others, so many at a time.
 const MIXED_PENDING: Knob = knob!(MIXED_PENDING, 65_536, 1..=4);
 
-const fn row(name: &'static str, flags: &[Flag], division: Division) -> CommandSpec {
+const fn row(name: &'static str, flags: &[Flag]) -> CommandSpec {
     write(name, Group::Stream, flags, Metric::StreamWrite)
         .key_range(2, 2, 1)
-        .split(division)
         .complexity("O(log N) for N entries")
 }
 
 pub(crate) static XGROUP: CommandSpec = container("xgroup", Group::Stream)
     .docs("5.0.0", "Manages the consumer groups of a stream")
     .subcommands(&[
-        row("xgroup|create", &[DenyOom], Division::Never)
+        row("xgroup|create", &[DenyOom])
             .event(KeyEvent::OnChange("xgroup-create"))
             .args(-5, "key group last-id [MKSTREAM] [ENTRIESREAD count]")
             .docs("5.0.0", "Creates a group that gets the entries after an id")
             .key_flags(&[Rw, Insert])
             .modify(create),
-        row("xgroup|createconsumer", &[DenyOom], Division::Never)
+        row("xgroup|createconsumer", &[DenyOom])
             .event(KeyEvent::OnChange("xgroup-createconsumer"))
             .args(5, "key group consumer")
             .docs("6.2.0", "Adds a consumer to a group; answers 1 if it is new")
             .key_flags(&[Rw, Insert])
             .modify(create_consumer),
-        row("xgroup|delconsumer", &[], Division::Span)
+        row("xgroup|delconsumer", &[])
             .event(KeyEvent::OnChange("xgroup-delconsumer"))
             .args(5, "key group consumer")
             .docs("5.0.0", "Removes a consumer with its pending entries, and answers their number")
             .complexity("O(M log N) for M pending entries and N entries")
             .key_flags(&[Rw, Delete])
             .modify(delete_consumer),
-        row("xgroup|destroy", &[], Division::Repeat)
+        row("xgroup|destroy", &[])
             .event(KeyEvent::OnChange("xgroup-destroy"))
             .args(4, "key group")
             .docs("5.0.0", "Removes a group; answers 1 if it existed")
             .complexity("O(M) for M consumers and pending entries")
             .key_flags(&[Rw, Delete])
             .modify(destroy),
-        row("xgroup|setid", &[], Division::Never)
+        row("xgroup|setid", &[])
             .event(KeyEvent::OnSuccess("xgroup-setid"))
             .args(-5, "key group last-id [ENTRIESREAD count]")
             .docs("5.0.0", "Sets the id after which a group goes on")
@@ -143,20 +142,17 @@ fn create_consumer(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
 }
 
 fn delete_consumer(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
-    let limit = draft.removal_limit().unwrap_or(usize::MAX);
     change_group(args, draft, |group, stream, writes| {
         let Some(consumer) = group.consumer(word(args, 4), stream)? else { return Ok(integer(0)) };
-        let ranks = leading(group.pending_ranks(Some(&consumer), &ALL_IDS, stream)?, limit);
+        let ranks = group.pending_ranks(Some(&consumer), &ALL_IDS, stream)?;
         let count = ranks.len();
-        if count > FEW_PENDING.get() && count < limit && stream.tree().is_some() {
+        if count > FEW_PENDING.get() && stream.tree().is_some() {
             release_many(&group, ranks, stream)?;
         } else {
             let pending = group.pending(Some(&consumer), ranks, stream)?;
             pending.iter().for_each(|pending| group.release(pending, writes));
         }
-        if count < limit {
-            writes.remove(ItemKey::Consumer(group.number, &consumer.name));
-        }
+        writes.remove(ItemKey::Consumer(group.number, &consumer.name));
         Ok(integer(count))
     })
 }
@@ -193,23 +189,12 @@ fn destroy(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
     if draft.exists() && OpenGroup::find(word(args, 3), &OpenStream::of(draft)?)?.is_none() {
         return Ok(integer(0));
     }
-    let limit = draft.removal_limit().unwrap_or(usize::MAX);
     change_group(args, draft, |group, stream, writes| {
         let consumers = group.consumer_ranks(stream)?;
         let end = stream.rank(ItemKey::Consumer(group.number + 1, &[]))?;
-        if (consumers.start..end).len() <= limit {
-            // The removal of this item lowers the ranks of the others.
-            writes.remove(ItemKey::Group(group.name));
-            writes.removed = consumers.start - 1..end - 1;
-            return Ok(integer(1));
-        }
-        // Each piece leaves a valid group, so the pending entries go before their consumers.
-        let pending =
-            group.pending(None, leading(group.pending_ranks(None, &ALL_IDS, stream)?, limit), stream)?;
-        pending.iter().for_each(|pending| group.release(pending, writes));
-        if pending.is_empty() {
-            writes.removed = leading(consumers.start..end, limit);
-        }
-        Ok(empty_array())
+        // The removal of this item lowers the ranks of the others.
+        writes.remove(ItemKey::Group(group.name));
+        writes.removed = consumers.start - 1..end - 1;
+        Ok(integer(1))
     })
 }

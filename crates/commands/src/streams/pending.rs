@@ -23,8 +23,6 @@ use clockwise_wire::{
 const SEARCH_STEP: Knob = knob!(SEARCH_STEP, 8_192, 1..=4);
 
 pub(crate) static XACK: CommandSpec = write("xack", Group::Stream, &[Fast], Metric::StreamWrite)
-    .split(Division::Never)
-    .hands_over(HandOver::Always)
     .args(-4, "key group entry-id [entry-id ...]")
     .docs("5.0.0", "Acknowledges entries for a group, and answers how many were pending")
     .complexity("O(M log N) for M ids and N entries")

@@ -51,7 +51,6 @@ pub(crate) static XREAD: CommandSpec =
         .parse(parse_read);
 
 pub(crate) static XREADGROUP: CommandSpec = write("xreadgroup", Group::Stream, &[Blocking, MovableKeys], Metric::StreamWrite)
-    .split(Division::Never)
     .args(-7, "GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key ...] entry-id [entry-id ...]")
     .docs("5.0.0", "Delivers new entries to a consumer of a group, or waits for some; or repeats its pending ones")
     .complexity(COST)

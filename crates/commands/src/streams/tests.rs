@@ -5,7 +5,6 @@ use crate::{
     collection::{Collection, Item, ValueType},
     load_commands,
     memory_store::{Store, args, words},
-    procedures::paged::Pieces,
     stream_form::*,
 };
 use alloc::{format, string::String, vec, vec::Vec};
@@ -126,25 +125,6 @@ fn the_lag_of_a_group_leaves_out_trimmed_entries_and_is_unknown_before_a_gap() {
         let groups = store.run("XINFO GROUPS k");
         let Some([Reply::Map(fields)]) = groups.as_elements() else { panic!("{groups:?}") };
         assert_eq!([4, 5].map(|at| words(&fields[at].1)).join(" "), wanted, "{line}");
-    }
-}
-
-#[test]
-fn removals_in_pieces_end_as_in_one_change_and_keep_the_stream_valid() {
-    for line in
-        ["XTRIM k MAXLEN 50", "XADD k MINID 900 5000 f v", "XGROUP DELCONSUMER k g c", "XGROUP DESTROY k g"]
-    {
-        let [mut whole, mut divided] = [(); 2].map(|()| store_with(&stream(1_000, 900, 9)));
-        let (runner, mut pieces) = (
-            Runner::new(alloc::boxed::Box::new(Pieces::of(&"k".into(), &args(line)).unwrap()), whole.env()),
-            0,
-        );
-        let reply = divided.steps(runner, |store, _| {
-            assert!(matches!(store.run("DUMP k"), Reply::Bulk(_)));
-            pieces += 1;
-        });
-        assert_eq!(reply, whole.run(line));
-        assert!(pieces > 2 && divided.run("DUMP k") == whole.run("DUMP k"), "{line}");
     }
 }
 

@@ -10,7 +10,7 @@ use crate::{
     args::{integer_at, is, syntax},
     command::{row::*, wrong_arity},
     compound::{rename::NO_SUCH_KEY, stream_read::id_at},
-    reply::{empty_array, error, integer, ok},
+    reply::{error, integer, ok},
     stream_form::{StreamEntry, StreamId, items::ItemKey},
 };
 use clockwise_wire::{
@@ -26,8 +26,7 @@ const TRIM_ENTRIES: usize = 10_000;
 const TRIM_BYTES: usize = 16 * 1024 * 1024;
 
 pub(crate) static XADD: CommandSpec = write("xadd", Group::Stream, &[DenyOom, Fast], Metric::StreamWrite)
-    .split(Division::Repeat)
-    .hands_over(HandOver::Always)
+    .enqueues()
     .args(-5, "key [NOMKSTREAM] [MAXLEN [=|~] count|MINID [=|~] min-id] [LIMIT count] entry-id field value [field value ...]")
     .docs("5.0.0", "Appends an entry to a stream, and answers its id")
     .complexity("O(log N + M) for N entries, of which M are trimmed")
@@ -36,7 +35,6 @@ pub(crate) static XADD: CommandSpec = write("xadd", Group::Stream, &[DenyOom, Fa
     .modify(add).event(KeyEvent::OnChange("xadd"));
 
 pub(crate) static XTRIM: CommandSpec = write("xtrim", Group::Stream, &[], Metric::StreamWrite)
-    .split(Division::Span)
     .args(-4, "key MAXLEN|MINID [=|~] threshold [LIMIT count]")
     .docs("5.0.0", "Removes the oldest entries of a stream, and answers their number")
     .complexity("O(log N + M) for N entries, of which M are removed")
@@ -46,7 +44,7 @@ pub(crate) static XTRIM: CommandSpec = write("xtrim", Group::Stream, &[], Metric
     .event(KeyEvent::OnChange("xtrim"));
 
 pub(crate) static XDEL: CommandSpec = write("xdel", Group::Stream, &[Fast], Metric::StreamWrite)
-    .split(Division::counted(1))
+    .small_reply()
     .args(-3, "key entry-id [entry-id ...]")
     .docs("5.0.0", "Removes entries from a stream, and answers how many existed")
     .complexity("O(M log N) for M ids and N entries")
@@ -55,7 +53,6 @@ pub(crate) static XDEL: CommandSpec = write("xdel", Group::Stream, &[Fast], Metr
     .event(KeyEvent::OnChange("xdel"));
 
 pub(crate) static XSETID: CommandSpec = write("xsetid", Group::Stream, &[DenyOom, Fast], Metric::StreamWrite)
-    .split(Division::Never)
     .args(-3, "key last-id [ENTRIESADDED count] [MAXDELETEDID max-deleted-id]")
     .docs("5.0.0", "Sets the id that new entries of a stream must exceed")
     .complexity("O(log N) for N entries")
@@ -132,12 +129,7 @@ impl TrimOptions {
     }
 
     /// How many of the oldest entries go, after one with the id `added` is appended.
-    fn count(
-        &self,
-        stream: &OpenStream<'_>,
-        added: Option<StreamId>,
-        draft: &Draft,
-    ) -> Result<usize, WireError> {
+    fn count(&self, stream: &OpenStream<'_>, added: Option<StreamId>) -> Result<usize, WireError> {
         let len = stream.len + usize::from(added.is_some());
         let exact = match self.threshold {
             None => 0,
@@ -148,11 +140,7 @@ impl TrimOptions {
         let count = match self.limit.unwrap_or(TRIM_ENTRIES) {
             _ if !self.is_approximate => return Ok(exact),
             0 => exact,
-            limit => {
-                // A piece that is not full is the last one. Several pieces could exceed the limit together.
-                let in_piece = draft.removal_limit().map_or(usize::MAX, |full| full.saturating_sub(1));
-                exact.min(limit).min(stream.items_in(TRIM_BYTES)).min(in_piece)
-            }
+            limit => exact.min(limit).min(stream.items_in(TRIM_BYTES)),
         };
         let step = stream.items_in(TRIM_STEP_BYTES).min(TRIM_STEP_ENTRIES);
         Ok(if count == len { count } else { count - count % step })
@@ -206,11 +194,7 @@ fn add(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
     }
     let (mut stream, mut writes) = (OpenStream::of(draft)?, ItemWrites::default());
     let id = wanted.after(stream.head.last_id, draft.wall_ms())?;
-    writes.removed = 0..options.count(&stream, Some(id), draft)?;
-    if let Some(limit) = draft.removal_limit().filter(|limit| *limit < writes.removed.end) {
-        writes.removed.end = limit;
-        return stream.save(writes, draft).map(|()| empty_array());
-    }
+    writes.removed = 0..options.count(&stream, Some(id))?;
     writes.put(ItemKey::Entry(id), StreamEntry::encode(args.iter().skip(id_index + 1)));
     stream.head.last_id = id;
     stream.head.entries_added = stream.head.entries_added.saturating_add(1);
@@ -227,7 +211,7 @@ fn trim(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
         return Ok(integer(0));
     }
     let (stream, mut writes) = (OpenStream::of(draft)?, ItemWrites::default());
-    let count = options.count(&stream, None, draft)?.min(draft.removal_limit().unwrap_or(usize::MAX));
+    let count = options.count(&stream, None)?;
     writes.removed = 0..count;
     stream.save(writes, draft).map(|()| integer(count))
 }

@@ -1,7 +1,7 @@
 //! Commands on whole string values: `GET`, `SET` and their relatives.
 //!
 //! `SET` without `NX`, `XX`, `GET` and `KEEPTTL` is a plain write: cheaper than a read-modify-write, and it needs no majority.
-//! The pairs of `MSET` are separate plain writes: unlike in Redis, they are not atomic together.
+//! Outside a transaction, the pairs of an `MSET` across slots are separate plain writes.
 
 pub(crate) mod lcs;
 pub(crate) mod numbers;
@@ -185,7 +185,6 @@ pub(crate) static SETNX: CommandSpec = write("setnx", Group::String, &[DenyOom, 
     .event(KeyEvent::Set);
 
 pub(crate) static GETDEL: CommandSpec = write("getdel", Group::String, &[Fast], Metric::Getdel)
-    .hands_over(HandOver::AsLastWrite)
     .args(2, "key")
     .docs("6.2.0", "Answers a value, and deletes the key")
     .key_flags(&[Rw, Access, Delete])

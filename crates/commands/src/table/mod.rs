@@ -12,15 +12,16 @@ mod reply_tests;
 pub(crate) mod tests;
 
 use crate::{
-    Call, Change, Command, CommandSpec, Draft, KeyRead, ServerCommand,
+    Call, Change, Command, CommandSpec, Draft, KeyRead, ServerCommand, Steps,
     args::{LimitedArgs, is, too_long},
     bits::{self, fields},
     blocking, combinations,
     command::Handler,
     command::division::{Division, ListSearch},
+    compound::moving::Moving,
     cw::{self, admin},
     geo, hashes, hyperloglog,
-    items::moves::require_same_slot,
+    items::moves::Move,
     keys::{self, dump, expire, keyspace},
     limits::ENCODING_BYTES,
     lists,
@@ -28,8 +29,10 @@ use crate::{
     sets, sorted_sets, streams,
     strings::{self, lcs, numbers, ranges},
 };
+use alloc::boxed::Box;
 use alloc::format;
 use clockwise_core::records::key::Database;
+use clockwise_core::records::slot::Slot;
 use clockwise_wire::{
     error::{Text, WireError, echo},
     limits::{CHANGE_BYTES, ECHOED_BYTES},
@@ -392,7 +395,7 @@ impl Call {
 
     pub(crate) fn parse_any(args: &Args, database: Database) -> Result<Call, WireError> {
         let spec = resolve(args)?;
-        let command = match spec.handler {
+        let mut command = match spec.handler {
             _ if args.len() > 1 && !spec.subcommands.is_empty() => Command::Server(ServerCommand::Help(spec)),
             _ if core::ptr::eq(spec, &once::CW_ONCE) => return once::parse_once(args, database),
             Handler::Parse(parse) => parse(args)?,
@@ -410,8 +413,16 @@ impl Call {
                 Command::Modify { key, change }
             }
         };
-        if spec.moves.is_some() {
-            require_same_slot(args, database)?;
+        if let Some(item) = Move::between_keys(spec.moves, args)
+            && let keys = [args.key(1)?, args.key(2)?]
+            && database.namespace().is_none()
+            && Slot::of(&keys[0]) != Slot::of(&keys[1])
+        {
+            let moving = Box::new(Moving::new(keys, item));
+            match &mut command {
+                Command::Steps(Steps::Pop(pop)) => pop.moving = Some(moving),
+                other => *other = Command::Steps(Steps::Move(moving)),
+            }
         }
         Ok(Call { spec, command })
     }

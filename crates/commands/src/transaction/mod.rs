@@ -1,40 +1,33 @@
 //! `EXEC`: plans a transaction, and tells the connection what to do until every command has its reply.
 //!
-//! The commands with keys run first, in [`waves`], and are replaced by their results. Then the connection executes the list like a
+//! The commands with keys take effect together, and are replaced by their results. Then the connection executes the list like a
 //! pipeline. That writes the replies in their order, and runs the commands without keys, such as `PUBLISH`, after the data.
 
 mod plan;
-mod units;
-mod waves;
 
 #[cfg(test)]
 mod tests;
 
 use crate::{
-    Call, ChangeResult, Command, ConnectionCommand, PubSubCommand, Watched, Weakening,
+    Call, ChangeResult, Command, Watched,
     reply::ok,
-    runner::{Answer, CommandResult, Ending, Environment, Failure, Runner},
+    runner::{CommandResult, Environment, Failure, Procedure, Runner},
 };
-use alloc::{
-    boxed::Box,
-    collections::{BTreeMap, VecDeque},
-    string::String,
-    vec::Vec,
-};
+use alloc::{boxed::Box, collections::VecDeque, vec::Vec};
 use clockwise_wire::{
     error::WireError,
     resp::{Args, Reply},
 };
-use plan::{ExecPlan, ExecStage};
+use plan::{ExecPlan, ResultPlace};
 
 /// What the connection does next for its transaction.
 #[derive(Debug)]
 #[allow(clippy::large_enum_variant, reason = "a box would allocate for every command of a transaction")]
 pub enum ExecStep {
-    /// When all earlier commands have ended, [start the waves](Execution::start_waves), and pass on their [ending](Execution::end_waves).
-    Waves,
-    /// Begin the reply: an array of so many replies. The transaction lacks these guarantees.
-    Array(usize, Vec<Weakening>),
+    /// When all earlier commands have ended, [start the commit](Execution::start_commit), and pass on its [result](Execution::end_commit).
+    Commit,
+    /// Begin the reply: an array of so many replies.
+    Array(usize),
     /// Execute this command in the pipeline. Without an array, its reply is that of the transaction.
     Command(Call, Args),
     /// All commands have started.
@@ -45,13 +38,12 @@ pub enum ExecStep {
 #[derive(Debug, Default)]
 pub struct Execution {
     commands: VecDeque<(Call, Args)>,
-    /// The position of the first of `commands` in the transaction.
-    position: usize,
-    stages: VecDeque<ExecStage>,
-    /// Set until the array has begun.
-    weakenings: Option<Vec<Weakening>>,
-    /// For the position of a split command: the results of its keys.
-    split: BTreeMap<usize, BTreeMap<usize, CommandResult>>,
+    /// Until the commit has started.
+    procedure: Option<Box<dyn Procedure>>,
+    /// Where its results belong, until it has ended.
+    places: Option<Vec<ResultPlace>>,
+    /// The array has not begun.
+    needs_array: bool,
     result_bytes: usize,
 }
 
@@ -63,100 +55,68 @@ impl Execution {
         watched: Watched,
         env: &Environment,
     ) -> Result<Execution, WireError> {
-        Ok(match plan::plan(&mut calls, &arguments, watched, env)? {
-            ExecPlan::Atomic(call) => {
-                Execution { commands: [(call, arguments.swap_remove(0))].into(), ..Execution::default() }
+        let (procedure, places) = match plan::plan(&mut calls, &arguments, &watched, env)? {
+            ExecPlan::OneChange(call) => {
+                return Ok(Execution {
+                    commands: [(call, arguments.swap_remove(0))].into(),
+                    ..Execution::default()
+                });
             }
-            ExecPlan::Staged(stages, weakenings) => {
-                let commands = calls.into_iter().zip(arguments).collect();
-                Execution { commands, stages, weakenings: Some(weakenings), ..Execution::default() }
-            }
-        })
+            ExecPlan::Pipeline => (None, None),
+            ExecPlan::Commit(procedure, places) => (Some(procedure), Some(places)),
+        };
+        let commands = calls.into_iter().zip(arguments).collect();
+        Ok(Execution { commands, procedure, places, needs_array: true, result_bytes: 0 })
     }
 
     /// Whether the commands run as one change, and not each in its turn. Only before the first step.
     pub fn is_one_change(&self) -> bool {
-        self.weakenings.is_none()
+        !self.needs_array
     }
 
-    /// The next step. It stays [`ExecStep::Waves`] until the waves have ended.
+    /// The next step. It stays [`ExecStep::Commit`] until the commit has ended.
     pub fn next_step(&mut self) -> ExecStep {
-        if self.stages.front().is_some_and(|stage| stage.position == self.position) {
-            return ExecStep::Waves;
+        if self.places.is_some() {
+            ExecStep::Commit
+        } else if core::mem::take(&mut self.needs_array) {
+            ExecStep::Array(self.commands.len())
+        } else {
+            self.commands.pop_front().map_or(ExecStep::Done, |(call, args)| ExecStep::Command(call, args))
         }
-        if let Some(weakenings) = self.weakenings.take() {
-            return ExecStep::Array(self.commands.len(), weakenings);
-        }
-        let Some((mut call, args)) = self.commands.pop_front() else { return ExecStep::Done };
-        if let Some(results) = self.split.remove(&self.position) {
-            call.command = Command::Reply(merge(&call, results));
-        }
-        self.position += 1;
-        ExecStep::Command(call, args)
     }
 
-    /// The runner of the waves that are due. `None`: they have started.
-    pub fn start_waves(&mut self, mut env: Environment) -> Option<Runner> {
-        let stage = self.stages.front_mut()?;
-        let waves = stage.waves.take()?;
-        // The watched slot runs ahead of the commands that set its levels.
-        let ahead = stage.places.iter().map(|(position, _)| position - self.position).max().unwrap_or(0);
-        for (call, _) in self.commands.range(..ahead) {
-            if let Command::Connection(ConnectionCommand::Session(change)) = &call.command {
-                let (read, write) = change.levels(env.read, env.write);
-                env.read = core::cmp::max_by_key(env.read, read, |level| level.need.of(env.replicas));
-                env.write = core::cmp::max_by_key(env.write, write, |level| level.need.of(env.replicas));
-            }
-        }
-        Some(Runner::new(Box::new(waves), env))
+    /// The runner of the commands with keys. `None`: it has started.
+    pub fn start_commit(&mut self, env: Environment) -> Option<Runner> {
+        Some(Runner::new(self.procedure.take()?, env))
     }
 
-    /// Takes the ending of the waves. An error ends the transaction, and is its whole reply. `explain` makes the text of a failure.
-    pub fn end_waves(&mut self, ending: Ending, explain: impl Fn(&Failure) -> String) -> Result<(), Failure> {
-        let mut stage = self.stages.pop_front().expect("its waves have started");
-        let results = match ending {
-            Ok(Answer::Results(results)) => results,
-            Ok(_) => unreachable!("waves end with results"),
-            // The array has begun, so each command that is left gets an error.
-            Err(failure) if self.position > 0 => {
-                let mut results = alloc::vec![Err(failure); stage.places.len()];
-                stage.places.extend(self.stages.drain(..).flat_map(|later| later.places));
-                results.resize(stage.places.len(), Err(Failure::Skipped));
-                let left =
-                    (self.position..).zip(&self.commands).filter(|(_, (call, _))| !call.command.is_keyless());
-                stage.followers = left.map(|(position, _)| position).collect();
-                results
+    /// Takes the result of that runner. An error ends the transaction, and is its whole reply.
+    pub fn end_commit(&mut self, result: CommandResult) -> Result<(), Failure> {
+        let mut ended = core::mem::take(self);
+        let places = ended.places.take().expect("its commit has started");
+        let mut results = match result? {
+            ChangeResult::Transaction(results)
+                if results.len() == places.iter().map(|it| it.keys.max(1)).sum() =>
+            {
+                results.into_iter()
             }
-            Err(failure) => {
-                *self = Execution::default();
-                return Err(failure);
-            }
+            ChangeResult::Conflict => return Err(Failure::Conflict),
+            error => return Err(Failure::of_error(error)),
         };
-        let refusal = |failure: &Failure| Command::Reply(Reply::Error(explain(failure).into()));
-        if results.iter().any(Result::is_err) {
-            let followers = stage.followers.iter().map(|position| position - self.position);
-            let is_message = |at: &usize| {
-                matches!(self.commands[*at].0.command, Command::PubSub(PubSubCommand::Publish(_)))
+        ended.result_bytes = results.as_slice().iter().map(ChangeResult::memory_bytes).sum();
+        for ResultPlace { position, keys } in places {
+            ended.commands[position].0.command = match keys {
+                0 => Command::of_result(results.next().expect("they were counted")),
+                _ => Command::Reply(merge(results.by_ref().take(keys))),
             };
-            let skipped: Vec<usize> = (0..self.commands.len()).filter(is_message).chain(followers).collect();
-            skipped.into_iter().for_each(|at| self.commands[at].0.command = refusal(&Failure::Skipped));
         }
-        for ((position, index), result) in stage.places.into_iter().zip(results) {
-            self.result_bytes += result.as_ref().map_or(0, ChangeResult::memory_bytes);
-            match index {
-                Some(index) => _ = self.split.entry(position).or_default().insert(index, result),
-                None => {
-                    self.commands[position - self.position].0.command =
-                        result.map_or_else(|it| refusal(&it), Command::of_result)
-                }
-            }
-        }
+        *self = ended;
         Ok(())
     }
 
-    /// The most replies that the connection has yet to begin for the transaction, with those of its waves and its array.
+    /// The most replies that the connection has yet to begin for the transaction, with those of its commit and its array.
     pub fn steps_left(&self) -> usize {
-        self.commands.len() + self.stages.len() + 1
+        self.commands.len() + 2
     }
 
     /// The memory of the results, in bytes.
@@ -166,19 +126,13 @@ impl Execution {
 }
 
 /// The reply of `MSET`, `DEL`, `EXISTS` or `MGET` from the results of its keys.
-fn merge(call: &Call, results: BTreeMap<usize, CommandResult>) -> Reply {
-    let has_applied = call.may_write()
-        && results.values().any(|result| result.as_ref().err().is_none_or(Failure::may_be_applied));
-    let mut merged = ok();
-    for result in results.into_values() {
-        match (&mut merged, result.map(ChangeResult::into_reply)) {
-            (_, Err(failure)) => {
-                return Reply::Error(if has_applied { failure.in_part() } else { failure }.text().into());
-            }
-            (Reply::Integer(sum), Ok(Reply::Integer(count))) => *sum += count,
-            (Reply::Array(all), Ok(Reply::Array(values))) => all.extend(values),
-            (_, Ok(reply)) => merged = reply,
+fn merge(results: impl Iterator<Item = ChangeResult>) -> Reply {
+    results.map(ChangeResult::into_reply).fold(ok(), |mut merged, reply| {
+        match (&mut merged, reply) {
+            (Reply::Integer(sum), Reply::Integer(count)) => *sum += count,
+            (Reply::Array(all), Reply::Array(values)) => all.extend(values),
+            (_, reply) => merged = reply,
         }
-    }
-    merged
+        merged
+    })
 }

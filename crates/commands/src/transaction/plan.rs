@@ -1,107 +1,147 @@
-//! The planner of `EXEC`: one atomic change if that is possible, and otherwise waves.
+//! The planner of `EXEC`: one change if all keys are in one slot, and otherwise a transaction across slots.
 
-use super::{
-    units::{ResultPlace, Unit, Units, WatchedSlot},
-    waves::{Wave, WaveKind, WaveUnit, Waves},
-};
 use crate::{
-    Call, Change, Command, ConnectionCommand, Fault, PubSubCommand, Watched, Weakening,
-    apply::named_keys,
+    Call, Change, Command, ConnectionCommand, Fault, KeyspaceCommand, PubSubCommand, Steps, Watched,
+    apply::{crosses_slots, database_of},
     args::answer,
-    procedures::{Cohesion, CommandGroup, fitting, passed_limit, procedure_of},
-    runner::{Environment, Failure, Guard, Guards},
+    keys::sort::SORT,
+    procedures::{Grouped, Member, OneChange, Part, as_transaction, fitting},
+    runner::{Environment, Impact, Procedure},
 };
-use alloc::{
-    boxed::Box,
-    collections::{BTreeMap, BTreeSet, VecDeque},
-    vec,
-    vec::Vec,
-};
+use alloc::{boxed::Box, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::records::slot::Slot;
-use clockwise_core::{
-    base::small_sort::SmallSort,
-    bug::Bug,
-    records::key::{self, Database},
-};
+use clockwise_core::records::key::{self, Database};
 use clockwise_wire::{error::WireError, resp::Args};
-use core::mem::take;
 
-/// The waves between two barriers.
-#[derive(Debug, Default)]
-pub(super) struct ExecStage {
-    /// The waves run before the command at this position.
+const NOT_ALONE: &str = "ERR a transaction is atomic, so a CW. command, or a flush of the sharded keyspace, cannot share it with other keys; \
+                         nothing was applied";
+
+/// The command to which the next results belong.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ResultPlace {
     pub(super) position: usize,
-    pub(super) waves: Option<Waves>,
-    /// Where the results of the waves belong.
-    pub(super) places: Vec<ResultPlace>,
-    /// The positions of commands that follow in the pipeline, unless a wave has failed.
-    pub(super) followers: Vec<usize>,
+    /// If the command is split: the number of its keys, each of which has a result. Otherwise 0.
+    pub(super) keys: usize,
 }
 
 #[derive(Debug)]
 pub(super) enum ExecPlan {
+    /// At most one request uses keys, so the commands run like a pipeline.
+    Pipeline,
     /// One request, whose reply is that of the transaction.
-    Atomic(Call),
-    /// Commands that are in no stage run in the connection's pipeline.
-    Staged(VecDeque<ExecStage>, Vec<Weakening>),
+    OneChange(Call),
+    /// The commands without a place run in the connection's pipeline, after the commit.
+    Commit(Box<dyn Procedure>, Vec<ResultPlace>),
 }
 
 /// The error is the reply to `EXEC`.
 pub(super) fn plan(
     calls: &mut [Call],
     arguments: &[Args],
-    watched: Watched,
+    watched: &Watched,
     env: &Environment,
 ) -> Result<ExecPlan, WireError> {
     if env.is_namespaced() {
         join_listings(calls, arguments, !watched.is_empty(), env.database);
         join_messages(calls, arguments, env);
     }
-    let keys: Vec<Vec<Bytes>> = calls.iter_mut().map(|call| call.command.stored_keys()).collect();
-    let guards = guards_of(calls, &keys, &watched, env);
-    let units = Units::of(calls, arguments, &keys, WatchedSlot::of(&guards, calls, &keys), env);
-    let has_keys = !units.list.is_empty() || !units.barriers.is_empty();
-    let is_exact = !has_keys || guards.0.len() == watched.len() && !units.cuts_guards;
-    let cohesion = match (&units.list[..], &units.barriers[..]) {
-        ([], []) => Some(Cohesion::Slot),
-        ([], &[only])
-            if watched.is_empty() && (calls[only].command.key().is_some() || env.is_namespaced()) =>
-        {
-            Some(Cohesion::Slot)
-        }
-        ([unit], []) if watched.is_empty() && is_one_request(unit, calls) => Some(Cohesion::Slot),
-        ([unit], []) if is_exact && !unit.members.is_empty() => cohesion_of(unit, calls, &guards, env),
-        _ => None,
-    };
-    let mut weakenings = Vec::new();
-    if cohesion.is_none() {
-        if env.is_namespaced() {
-            return Err(refusal_in_namespace(&units, calls, &guards, env));
-        }
-        if env.refuses(Weakening::NonAtomicTransaction) {
-            let slots: BTreeSet<Slot> =
-                keys.iter().flatten().chain(watched.keys()).map(|key| Slot::of(key)).collect();
-            let forbidden = Failure::Forbidden(Weakening::NonAtomicTransaction);
-            return Err(if slots.len() > 1 {
-                WireError::answer(Fault::OtherSlot.text())
-            } else {
-                answer(forbidden.text())
-            });
-        }
-        weakenings.push(Weakening::NonAtomicTransaction);
-        if !is_exact {
-            weakenings.push(Weakening::WatchAcrossSlots);
+    let (mut parts, mut places, mut apart) = (Vec::new(), Vec::new(), 0);
+    for (position, (call, args)) in calls.iter_mut().zip(arguments).enumerate() {
+        match &call.command {
+            // It would change the levels only for the commands that follow the commit.
+            Command::Connection(ConnectionCommand::Session(_)) => apart = apart.max(1),
+            command if command.is_keyless() => {}
+            // These promise no moment.
+            Command::Keyspace(KeyspaceCommand::Delete | KeyspaceCommand::DeleteAll) => apart += 1,
+            Command::Keyspace(command) if command.runs_on_listing() => {}
+            _ if call.spec.reads_age && !env.is_namespaced() => {}
+            command
+                if command.runs_in_changes()
+                    || matches!(command, Command::Lcs { .. } | Command::Steps(_) | Command::Read { .. }) =>
+            {
+                places.push(ResultPlace { position, keys: add(call, args, &mut parts, env)? })
+            }
+            _ => apart += 1,
         }
     }
-    let (mut units, cohesion) = (units.list, cohesion.unwrap_or(Cohesion::Slot));
-    let is_whole = |unit: &Unit| {
-        unit.places.len() == calls.len() && unit.places.iter().all(|(_, index)| index.is_none())
-    };
-    if cohesion != Cohesion::Slot && watched.is_empty() && is_whole(&units[0]) {
-        return Ok(ExecPlan::Atomic(one_request(units.remove(0), cohesion)));
+    if apart > 1 || apart == 1 && !(parts.is_empty() && watched.is_empty()) {
+        return Err(WireError::answer(NOT_ALONE));
     }
-    Ok(ExecPlan::Staged(stages(units, calls, (watched, guards), cohesion, env), weakenings))
+    if watched.is_empty()
+        && matches!(&parts[..], [] | [Part::Change(_)])
+        && places.iter().all(|it| calls[it.position].command.key().is_some())
+    {
+        return Ok(ExecPlan::Pipeline);
+    }
+    let guards =
+        watched.iter().map(|(key, watch)| Part::Change(Member::of_change(key, watch.guard(env.bug))));
+    parts.splice(..0, guards);
+    if let (_, Some(limit)) = fitting(parts.iter().filter_map(Part::member), env.limits()) {
+        return Err(answer(limit.text()));
+    }
+    if parts.iter().any(|part| part.member().is_none())
+        || crosses_slots(parts.iter().filter_map(Part::member).map(|it| &it.key))
+    {
+        return Ok(ExecPlan::Commit(Grouped::if_possible(parts, env), places));
+    }
+    let mut members: Vec<_> = parts
+        .into_iter()
+        .filter_map(|part| if let Part::Change(it) = part { Some(it) } else { None })
+        .collect();
+    let impact = if members.iter().any(|member| member.writes) { Impact::Write } else { Impact::Unseen };
+    // Listings go into the first part, which must be a command.
+    members.rotate_left(watched.len());
+    let (key, change) = as_transaction(members);
+    Ok(match watched.is_empty() && places.len() == calls.len() && places.iter().all(|it| it.keys == 0) {
+        true => ExecPlan::OneChange(one_request(key, change, calls)),
+        false => ExecPlan::Commit(Box::new(OneChange::new(key, change, impact)), places),
+    })
+}
+
+/// Adds the parts of a command with keys. Returns their number if the command is split by its keys, and otherwise 0.
+fn add(call: &mut Call, args: &Args, parts: &mut Vec<Part>, env: &Environment) -> Result<usize, WireError> {
+    let keys = call.command.stored_keys();
+    // A pattern may name any key.
+    if (*call.spec == SORT || matches!(call.command, Command::Steps(Steps::Sort(_)))) && !env.is_namespaced()
+    {
+        let mut sort = Call::parse_in(args, database_of(&keys[0]))?.command;
+        sort.enter(database_of(&keys[0]));
+        if matches!(&sort, Command::Steps(Steps::Sort(sort)) if sort.names_keys()) {
+            parts.push(Part::Steps(sort));
+            return Ok(0);
+        }
+    }
+    if !crosses_slots(&keys) {
+        let change = call.as_change().map_or_else(|| Change::Command(args.clone()), |(_, change)| change);
+        parts.push(Part::Change(Member::new(call, keys[0].clone(), change)));
+        return Ok(0);
+    }
+    for (index, key) in keys.iter().enumerate() {
+        let change = match &call.command {
+            Command::MultiSet { pairs } => Change::set(pairs[index].1.clone(), None),
+            Command::Delete { .. } => Change::Delete,
+            Command::Exists { .. } | Command::MultiGet { .. } => {
+                Change::Command(Args::from_slices(&[call.spec.name.as_bytes(), key::name(key)]))
+            }
+            command @ (Command::Steps(_) | Command::Lcs { .. }) => {
+                parts.push(Part::Steps(command.clone()));
+                return Ok(0);
+            }
+            _ => return Err(WireError::answer(Fault::OtherSlot.text())),
+        };
+        parts.push(Part::Change(Member::new(call, key.clone(), change)));
+    }
+    Ok(keys.len())
+}
+
+fn one_request(key: Bytes, mut change: Change, calls: &[Call]) -> Call {
+    let has_one_key = calls.iter().all(|call| call.command.has_one_key() && !call.uses_several_keys());
+    // A named key tells pipeline and proposer that the change may use several keys.
+    if !has_one_key && let Change::Transaction(parts) = &mut change {
+        let first = core::mem::replace(&mut parts[0], Change::Delete);
+        parts[0] = Change::On { key: key.clone(), change: Box::new(first) };
+    }
+    Call::of_transaction(key, change)
 }
 
 /// In a namespace, commands on all keys become a part of the transaction's change. One that is alone needs no change, and has no limits.
@@ -147,155 +187,4 @@ fn join_messages(calls: &mut [Call], arguments: &[Args], env: &Environment) {
             call.command = Command::Modify { key: key.clone(), change: Change::Command(args.clone()) };
         }
     }
-}
-
-fn refusal_in_namespace(units: &Units, calls: &[Call], guards: &Guards, env: &Environment) -> WireError {
-    let sets_levels =
-        |call: &Call| matches!(call.command, Command::Connection(ConnectionCommand::Session(_)));
-    let members = units.list.iter().flat_map(|unit| &unit.members);
-    answer(match !units.barriers.is_empty() || calls.iter().any(sets_levels) {
-        true => "ERR a transaction in a namespace is atomic, so it cannot have a CW. command beside other commands; nothing was applied".into(),
-        false => passed_limit(members, guards, env.limits()).text(),
-    })
-}
-
-/// The guards of one watched slot: the lowest in which the transaction writes a watched key, or else the lowest that it uses.
-fn guards_of(calls: &[Call], keys: &[Vec<Bytes>], watched: &Watched, env: &Environment) -> Guards {
-    if watched.is_empty() {
-        return Guards::default();
-    }
-    // For each slot in use: whether a command may write any of its keys.
-    let (mut used, mut written) = (BTreeMap::new(), BTreeSet::new());
-    for (call, keys) in calls.iter().zip(keys) {
-        for key in keys {
-            *used.entry(Slot::of(key)).or_insert(false) |= call.may_write() && call.uses_several_keys();
-            if call.may_write() {
-                written.insert(key);
-            }
-        }
-    }
-    let has_revision = !env.bug.is(Bug::WatchComparesValues);
-    let mut guards: BTreeMap<Slot, Vec<Guard>> = BTreeMap::new();
-    for (key, watch) in watched.iter() {
-        let slot = Slot::of(key);
-        if let Some(writes_any) = used.get(&slot) {
-            let is_written = *writes_any || written.contains(key);
-            guards.entry(slot).or_default().push(Guard {
-                key: key.clone(),
-                state: watch.state(has_revision),
-                has_revision,
-                written_by: is_written.then_some(named_keys),
-            });
-        }
-    }
-    let is_unwritten = |guard: &Guard| guard.written_by.is_none();
-    let mut guards =
-        guards.into_values().min_by_key(|guards| guards.iter().all(is_unwritten)).unwrap_or_default();
-    // A batch needs room for the commands too.
-    guards.small_sort_by_key(is_unwritten);
-    guards.truncate(env.limits().batch_keys - 2);
-    Guards(guards)
-}
-
-fn is_one_request(unit: &Unit, calls: &[Call]) -> bool {
-    matches!(unit.places[..], [(position, None)] if calls[position].command.key().is_some())
-}
-
-/// For the only unit of a transaction. `None`: it is too large for one change.
-fn cohesion_of(unit: &Unit, calls: &[Call], guards: &Guards, env: &Environment) -> Option<Cohesion> {
-    let key = &unit.members[0].key;
-    let has_one_key = guards.0.iter().all(|guard| guard.key == key)
-        && unit.members.iter().all(|member| member.key == key)
-        && calls
-            .iter()
-            .all(|call| call.has_failed() || call.command.has_one_key() && !call.uses_several_keys());
-    let fits = fitting(unit.members.iter(), guards, env.limits()) == unit.members.len();
-    fits.then_some(if has_one_key { Cohesion::OneKey } else { Cohesion::Atomic })
-}
-
-fn one_request(unit: Unit, cohesion: Cohesion) -> Call {
-    let key = unit.members[0].key.clone();
-    let changes = unit.members.into_iter().enumerate().map(|(at, member)| match at {
-        // A named key tells pipeline and proposer that the change may use several keys.
-        0 if cohesion == Cohesion::Atomic => Change::On { key: member.key, change: Box::new(member.change) },
-        _ => member.change.on(&member.key, &key),
-    });
-    Call::of_transaction(key.clone(), Change::Transaction(changes.collect()))
-}
-
-/// The wave of each unit. Units that hand work over follow the data, first those that also write other keys. The last two have
-/// a wave each, because a transaction often ends with an index, a queue and a lock.
-fn waves_of(units: &[Unit], calls: &[Call], is_atomic: bool, env: &Environment) -> Vec<Wave> {
-    let mut waves = vec![(WaveKind::Data, 0); units.len()];
-    let may_wait = |(_, unit): &(usize, &Unit)| !unit.is_watched && !env.bug.is(Bug::WavesIgnored);
-    let mut hand_overs: Vec<_> = units
-        .iter()
-        .enumerate()
-        .filter(may_wait)
-        .filter_map(|(at, unit)| Some((unit.hand_over(calls)?, at)))
-        .collect();
-    hand_overs.sort_unstable();
-    for (from_end, ((is_pure, _), at)) in hand_overs.into_iter().rev().enumerate() {
-        waves[at].0 = WaveKind::HandOver(if from_end < 2 { 3 - from_end as u8 } else { is_pure.into() });
-    }
-    for (at, unit) in units.iter().enumerate() {
-        let earlier = unit.after.iter().filter(|earlier| units[**earlier].stage == unit.stage);
-        waves[at] = match unit.is_watched || is_atomic && unit.stage == 0 {
-            true => (WaveKind::Deciding, at),
-            false => {
-                earlier.map(|earlier| (waves[*earlier].0, waves[*earlier].1 + 1)).fold(waves[at], Wave::max)
-            }
-        };
-    }
-    waves
-}
-
-fn stages(
-    units: Vec<Unit>,
-    calls: &[Call],
-    (mut watched, mut guards): (Watched, Guards),
-    cohesion: Cohesion,
-    env: &Environment,
-) -> VecDeque<ExecStage> {
-    let waves = waves_of(&units, calls, cohesion != Cohesion::Slot, env);
-    let may_publish = |call: &Call| {
-        call.command.publishes()
-            || matches!(call.command, Command::Eval(_) | Command::Modify { change: Change::Eval(_), .. })
-    };
-    let publishes = calls.len() > 1 && calls.iter().any(may_publish);
-    let mut by_stage: BTreeMap<usize, Vec<(usize, Unit)>> = [(0, Vec::new())].into();
-    units.into_iter().enumerate().for_each(|unit| by_stage.entry(unit.1.stage).or_default().push(unit));
-    let mut stages = VecDeque::new();
-    for (position, mut units) in by_stage {
-        units.small_sort_by_key(|(number, _)| waves[*number]);
-        let last = units.last().map(|(number, _)| waves[*number]);
-        let (mut stage, mut list) = (ExecStage { position, ..ExecStage::default() }, Vec::new());
-        for (number, unit) in units {
-            let (wave, first) = (waves[number], unit.places[0].0);
-            // Nothing waits for the last wave, so its single commands can take the fast path. Only waves wait for earlier stages.
-            let may_follow = wave.0 == WaveKind::Data || wave.0 != WaveKind::Deciding && position == 0;
-            if Some(wave) == last && may_follow && !publishes && is_one_request(&unit, calls) {
-                if wave != (WaveKind::Data, 0) {
-                    stage.followers.push(first);
-                }
-                continue;
-            }
-            let results = stage.places.len()..stage.places.len() + unit.places.len();
-            stage.places.extend(unit.places);
-            let cohesion =
-                if cohesion == Cohesion::Slot && unit.is_watched { Cohesion::Guarded } else { cohesion };
-            let procedure = match unit.members.is_empty() {
-                true => procedure_of(calls[first].command.clone()).expect("other commands are barriers"),
-                false => Box::new(CommandGroup::new(unit.members, cohesion)),
-            };
-            list.push(WaveUnit { wave, number, after: unit.after, procedure: Some(procedure), results });
-        }
-        let decides = list.first().is_some_and(|unit| unit.wave.0 == WaveKind::Deciding);
-        let (watched, guards) =
-            (take(&mut watched), if decides { take(&mut guards) } else { Guards::default() });
-        if !list.is_empty() || !watched.is_empty() {
-            stages.push_back(ExecStage { waves: Some(Waves::new(watched, guards, list)), ..stage });
-        }
-    }
-    stages
 }

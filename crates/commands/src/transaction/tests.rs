@@ -1,17 +1,17 @@
 //! Transactions, renames and rounds against keys in memory, with failures and other clients between their requests.
 
+mod old_renames;
+
 use crate::{
-    Call, Environment, Failure, LaneAccess, Lanes, Runner, Step, Watched, all_specs,
-    command::row::{Group, Write},
-    limits::{ChangeLimits, RUN_WINDOW, SLOWED_MS},
+    Call, Environment, Failure, LaneAccess, Lanes, Step, Watched,
+    limits::{ChangeLimits, RUN_WINDOW},
     memory_store::{Store, args, words},
 };
 use alloc::{format, string::String, vec, vec::Vec};
-use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
     protocol::request::{Outcome, Rejected},
-    records::key::{self, RenameKey},
+    records::key,
 };
 
 const NO_QUORUM: Outcome = Outcome::Rejected(Rejected::NoQuorum { required: 2, alive: 1 });
@@ -51,26 +51,10 @@ fn is_change_of(step: &Step, name: &str) -> bool {
     matches!(step, Step::Change(key, _) if key == name)
 }
 
-fn recover(store: &mut Store) {
-    let intents: Vec<Bytes> =
-        store.keys.keys().filter(|key| RenameKey::Intent.id(key).is_some()).cloned().collect();
-    for intent in intents {
-        store.steps(Runner::of_unfinished_rename(intent, store.env()), |_, _| {});
-    }
-}
-
 /// The sum of all counters that clients can see.
 fn total(store: &Store) -> i64 {
     let visible = store.keys.iter().filter(|(key, _)| !key::is_hidden(key));
     visible.map(|(_, value)| String::from_utf8_lossy(&value.bytes).parse::<i64>().unwrap()).sum()
-}
-
-#[test]
-fn every_write_of_a_collection_says_how_it_is_divided() {
-    let groups = [Group::Hash, Group::Set, Group::SortedSet, Group::List, Group::Stream];
-    for spec in all_specs().filter(|spec| groups.contains(&spec.group) && spec.has_flag(Write)) {
-        assert!(spec.division.is_some(), "{} needs `.split(…)`", spec.name);
-    }
 }
 
 #[test]
@@ -91,12 +75,8 @@ fn a_rename_neither_loses_nor_doubles_whenever_another_client_comes() {
             };
             let reply = words(&store.run_with(rename, before(request, act)));
             assert_eq!(total(&store), expected, "{rename} beside {other} at {request}: {reply}");
-            assert!(
-                ["OK", "0", "1", "ERR no such key"].contains(&&*reply)
-                    || added == 2 && reply.contains("a:rename-conflict:"),
-                "{reply}"
-            );
-            assert!(store.keys.iter().all(|(key, value)| !key::is_hidden(key) || value.expires_ms.is_some()));
+            assert!(["OK", "0", "1", "ERR no such key"].contains(&&*reply), "{reply}");
+            assert!(store.is_settled(), "{rename} beside {other} at {request}");
         }
     }
 }
@@ -112,8 +92,7 @@ fn a_rename_is_finished_once_wherever_it_fails_and_whenever_a_recovery_comes() {
                     store.failure =
                         (number == request || is_lasting && number > request).then(|| failure.clone());
                 }));
-                store.wall_ms += SLOWED_MS;
-                recover(&mut store);
+                store.recover();
                 let place = if store.live(b"b").is_some() { "b" } else { "a" };
                 assert_eq!(
                     (total(&store), say(&mut store, &format!("PEXPIRETIME {place}"))),
@@ -127,7 +106,7 @@ fn a_rename_is_finished_once_wherever_it_fails_and_whenever_a_recovery_comes() {
         }
         let (mut store, mut taken) = (with("SET a 100"), 0);
         let act = |store: &mut Store| {
-            recover(store);
+            store.recover();
             taken = say(store, "GETDEL b").parse().unwrap_or(0);
         };
         assert_eq!(words(&store.run_with("RENAME a b", before(request, act))), "OK");
@@ -136,40 +115,39 @@ fn a_rename_is_finished_once_wherever_it_fails_and_whenever_a_recovery_comes() {
 }
 
 #[test]
-fn a_recovery_does_not_wait_if_the_value_has_arrived() {
-    let mut store = with("SET a 100");
-    store.run_with("RENAME a b", |store, _| store.failure = store.live(b"b").is_some().then_some(NO_QUORUM));
-    let has_intent =
-        |store: &Store| store.keys.iter().any(|(key, it)| key::is_hidden(key) && it.expires_ms.is_none());
-    assert!(has_intent(&store));
-    recover(&mut store);
-    assert!(!has_intent(&store));
-    assert_eq!(say(&mut store, "MGET a b"), "nil 100");
+fn a_sloppy_write_that_replaces_a_lock_is_never_lost_and_tears_nothing() {
+    for request in 0..8 {
+        for (key, before_it, after_it) in [("a", "nil 2", "2 100"), ("b", "nil 100", "nil 2")] {
+            let mut store = Store { is_finishing_late: true, is_sloppy: true, ..with("SET a 100; SET b 1") };
+            let mut write = Some(format!("SET {key} 2"));
+            let reply = store
+                .run_with("RENAME a b", before(request, |store| drop(store.run(&write.take().unwrap()))));
+            write.into_iter().for_each(|line| drop(store.run(&line)));
+            store.recover();
+            let values = say(&mut store, "MGET a b");
+            assert!(
+                words(&reply) == "OK" && [before_it, after_it].contains(&&*values),
+                "{key}, {request}: {values}"
+            );
+        }
+    }
 }
 
 #[test]
-fn a_recovery_keeps_what_was_written_after_the_crash() {
-    let mut store = with("SET a 100; SET b 1");
-    store.run_with("RENAME a b", |store, _| store.failure = store.live(b"a").is_none().then_some(NO_QUORUM));
-    store.run("SET b 2");
-    store.wall_ms += SLOWED_MS;
-    recover(&mut store);
-    assert_eq!(say(&mut store, "MGET a b"), "100 2");
-}
-
-#[test]
-fn msetnx_rolls_back_only_its_own_values() {
-    for (other, reply, values) in [
-        ("SET x 0", "1", "4 2 3"),
-        ("SET c 7", "0", "nil nil 7"),
-        ("MSET a 4 c 7", "0", "4 nil 7"),
-        ("INCR a", "1", "5 2 3"),
+fn msetnx_is_before_or_after_any_other_write() {
+    for (other, orders) in [
+        ("SET x 0", ["1: 4 2 3", "1: 4 2 3"]),
+        ("SET c 7", ["0: nil nil 7", "1: 4 2 7"]),
+        ("INCR a", ["0: 1 nil nil", "1: 5 2 3"]),
     ] {
-        let mut store = Store::default();
-        let act = |store: &mut Store, step: &Step| drop(is_change_of(step, "c").then(|| store.run(other)));
-        assert_eq!(words(&store.run_with("MSETNX a 1 b 2 c 3 a 4", act)), reply);
-        assert_eq!(say(&mut store, "MGET a b c"), values);
-        assert!(store.keys.values().all(|value| value.expires_ms.is_none()));
+        for request in 0..12 {
+            let (mut store, mut other) = (Store::default(), Some(other));
+            let act = before(request, |store| drop(store.run(other.take().unwrap())));
+            let reply = words(&store.run_with("MSETNX a 1 b 2 c 3 a 4", act));
+            other.into_iter().for_each(|line| drop(store.run(line)));
+            let found = format!("{reply}: {}", say(&mut store, "MGET a b c"));
+            assert!(orders.contains(&&*found) && store.is_settled(), "{request}: {found}");
+        }
     }
     let mut store = Store::default();
     let reply = store.run_with("MSETNX a 1 b 2", |store, step| {
@@ -200,32 +178,88 @@ fn many_keys_are_refused_only_as_a_whole_and_slowed_down_by_overload() {
 }
 
 #[test]
-fn work_is_handed_over_after_the_data_and_not_after_a_failure() {
-    let lines = "RPUSH queue job; DEL lock; DEL job; HSET job a 1; SET x 1; INCR stock";
-    let (mut store, mut order) = (Store::default(), Vec::new());
-    let watched = store.watch("stock");
-    let note = |_: &mut Store, step: &Step| {
-        order.extend(if let Step::Change(key, _) = step { Some(key.clone()) } else { None })
-    };
-    assert_eq!(exec(&mut store, watched, lines, note), "1 0 0 1 OK 1");
-    assert_eq!(order, ["stock", "job", "x", "queue", "lock"]);
-
-    let mut store = with("SET lock 1");
-    exec(&mut store, Watched::new(), lines, |store, step| {
+fn an_abort_restores_values_expiries_and_revisions() {
+    let lines = "RPUSH queue job; DEL lock; PERSIST x; RPUSH long x; RENAME x y; INCR stock; HSET job a 1";
+    let mut store = with("SET lock 1; SET x 1 PXAT 9000000; SET stock 5; DEL stock");
+    store.run(&format!("RPUSH long{}", format!(" {:0400}", 1).repeat(500)));
+    let (before, watched) = (store.keys.clone(), store.watch("queue lock x y long stock"));
+    let mut has_locked = false;
+    let reply = exec(&mut store, Watched::new(), lines, |store, step| {
+        has_locked |= store.live(b"y").is_some_and(|it| it.is_lock());
         store.failure = is_change_of(step, "job").then_some(NO_QUORUM)
     });
-    assert_eq!([say(&mut store, "EXISTS queue job"), say(&mut store, "EXISTS lock x stock")], ["0", "3"]);
+    assert!(reply.starts_with("TRYAGAIN") && has_locked && store.keys == before, "{reply}");
+    assert_eq!(exec(&mut store, watched, lines, |_, _| {}), "1 1 1 501 OK 1 1");
+    assert!(store.is_settled());
+}
+
+#[test]
+fn a_transaction_applies_all_or_nothing_wherever_it_fails() {
+    for lines in ["DECR a; INCR b; RPUSH q 1", "DECR a; RENAME b c; INCR c; RENAME c b; RPUSH q 1"] {
+        for request in 0..20 {
+            for (failure, is_lasting) in
+                [NO_QUORUM, OVERLOADED, UNKNOWN].iter().flat_map(|it| [(it, false), (it, true)])
+            {
+                let (mut store, mut numbers) = (with("MSET a 5 b 5"), 0..);
+                let reply = exec(&mut store, Watched::new(), lines, |store, _| {
+                    let number = numbers.next().unwrap();
+                    store.failure =
+                        (number == request || is_lasting && number > request).then(|| failure.clone());
+                });
+                store.recover();
+                let found = [say(&mut store, "MGET a b c"), say(&mut store, "LLEN q")].join(" ");
+                let allowed: &[_] = match reply.split(' ').next().unwrap() {
+                    "4" => &["4 6 nil 1"],
+                    "UNKNOWN" => &["4 6 nil 1", "5 5 nil 0"],
+                    _ => &["5 5 nil 0"],
+                };
+                assert!(allowed.contains(&&*found), "{lines}, {failure:?} at {request}: {reply}: {found}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_long_attempt_renews_its_record() {
+    let (mut store, mut last, mut longest_ms) = (Store::default(), None, 0);
+    let pairs: String = (0..100).map(|key| format!(" {key} 1")).collect();
+    let reply = store.run_with(&format!("MSETNX{pairs}"), |store, _| {
+        store.wall_ms += 10 * u64::from(store.keys.len() < 100);
+        last = store.attempts.first().map(|it| store.written[&it.record_key()].wall_ms());
+        longest_ms = longest_ms.max(last.map_or(0, |written_ms| store.wall_ms - written_ms));
+    });
+    assert!(
+        words(&reply) == "1" && store.wall_ms > 2_000 && (1..1_250).contains(&longest_ms),
+        "{longest_ms}"
+    );
+}
+
+#[test]
+fn a_sort_with_patterns_reads_other_slots_within_its_transaction() {
+    let lines =
+        "RPUSH l a b; MSET w_a 2 w_b 1; SORT_RO l BY w_* GET w_*; SORT l BY w_* STORE to; LRANGE to 0 -1";
+    assert_eq!(exec(&mut Store::default(), Watched::new(), lines, |_, _| {}), "2 OK 1 2 2 b a");
+}
+
+#[test]
+fn reads_across_slots_show_one_moment() {
+    for request in 0..8 {
+        let mut store = with("MSET a 5 b 5 c 5");
+        let transfer =
+            |store: &mut Store| drop(exec(store, Watched::new(), "DECR a; DECR b; INCRBY c 2", |_, _| {}));
+        let reply = exec(&mut store, Watched::new(), "GET a; GET b; GET c", before(request, transfer));
+        assert!(["5 5 5", "4 4 7"].contains(&&*reply) && store.is_settled(), "{request}: {reply}");
+    }
 }
 
 #[test]
 fn a_watch_is_exact_whatever_else_the_transaction_holds() {
-    let many: String = (0..1_500).map(|key| format!("SET {{k}}{key} 1; ")).collect();
-    let reads = "GETBIT k 1; ".repeat(ChangeLimits::SMALL.commands);
+    let many: String = (0..500).map(|key| format!("SET {{k}}{key} 1; ")).collect();
+    let reads = "GETBIT k 1; ".repeat(ChangeLimits::SMALL.commands / 2);
     for lines in [
         "DECR k",
         "INCR other; PING; DECR k",
         "DECR k; DBSIZE",
-        "CW.GET other; DECR k",
         "MGET k other; DEL other k",
         "RENAME x y; MSET other 1 k 0",
         "RENAME k y",
@@ -242,11 +276,7 @@ fn a_watch_is_exact_whatever_else_the_transaction_holds() {
                 is_overtaken = say(store, "GET k") == "1" && say(store, "SET k 9") == "OK"
             };
             let reply = exec(&mut store, watched, lines, before(request, act));
-            assert_eq!(
-                reply == "nil" || reply.starts_with("UNKNOWN"),
-                is_overtaken,
-                "{lines:.40} at {request}: {reply:.80}"
-            );
+            assert_eq!(reply == "nil", is_overtaken, "{lines:.40} at {request}: {reply:.80}");
             assert!(!is_overtaken || say(&mut store, "GET k") == "9");
             assert!(
                 reply != "nil" || total(&store) == 14,
@@ -266,27 +296,23 @@ fn a_watch_is_exact_whatever_else_the_transaction_holds() {
 }
 
 #[test]
-fn a_listing_stays_before_the_watched_slot_which_keeps_its_guard() {
-    for lines in ["KEYS *; INCR other; DECR k; DBSIZE; INCR x", "GET k; CW.GET k; MSET k 0 other 1 x 6"] {
-        let mut store = with("MSET k 1 x 5");
-        let watched = store.watch("k");
-        let overtake =
-            |store: &mut Store, step: &Step| drop(is_change_of(step, "k").then(|| store.run("SET k 9")));
-        assert!(exec(&mut store, watched, lines, overtake).contains(&Failure::Conflict.text()));
-        assert_eq!(say(&mut store, "MGET k other x"), "9 nil 5");
-        let watched = store.watch("k");
-        exec(&mut store, watched, lines, |_, _| {});
-        assert_eq!(say(&mut store, "MGET other x"), "1 6");
-    }
+fn a_listing_leaves_a_transaction_atomic_and_a_causal_command_is_refused() {
+    let (mut store, lines) = (with("MSET k 1 x 5"), "KEYS *; INCR other; DECR k; DBSIZE; INCR x");
+    let watched = store.watch("k");
+    let overtake =
+        |store: &mut Store, step: &Step| drop(is_change_of(step, "k").then(|| store.run("SET k 9")));
+    assert_eq!(exec(&mut store, watched, lines, overtake), "nil");
+    assert!(exec(&mut store, Watched::new(), "CW.GET k; INCR x", |_, _| {}).contains("nothing was applied"));
+    assert_eq!(say(&mut store, "MGET k other x"), "9 nil 5");
+    let watched = store.watch("k");
+    assert_eq!(exec(&mut store, watched, lines, |_, _| {}), "OK 1 8 OK 6");
 }
 
 #[test]
-fn plain_commands_of_a_transaction_across_slots_need_no_majority() {
-    let mut store = Store { has_no_majority: true, ..Store::default() };
-    assert_eq!(
-        exec(&mut store, Watched::new(), "SET {a}1 1; SET {a}2 2; MSET b 3 {a}1 4; MGET b {a}1", |_, _| {}),
-        "OK OK OK 3 4"
-    );
+fn a_transaction_across_slots_needs_a_majority_even_for_plain_commands() {
+    let mut store = Store { has_no_majority: true, is_sloppy: true, ..Store::default() };
+    let reply = exec(&mut store, Watched::new(), "SET a 1; MSET b 3 c 4; MGET b a", |_, _| {});
+    assert!(reply.starts_with("TRYAGAIN NOQUORUM") && store.keys.is_empty(), "{reply}");
 }
 
 /// The numbers of the commands that run together, for each round trip of a pipeline.

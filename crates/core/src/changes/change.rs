@@ -8,6 +8,8 @@
 pub use crate::records::version::Entry;
 
 use crate::{
+    base::varint::{Reader, put_bytes, put_u64},
+    bug::Bug,
     changes::events::{EventFlags, Messages},
     records::version::{Record, Revision},
     records::{key::Namespace, tree::is_collectable},
@@ -29,6 +31,47 @@ pub enum Effect {
     Set(Entry),
     /// The key is deleted.
     Delete,
+}
+
+impl Effect {
+    /// Appends the stored form: 0 for no change, 1 for a delete, or a value after 2 and its flags.
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        let Effect::Set(Entry { bytes, expires_ms, typed, has_siblings }) = self else {
+            return out.push(u8::from(*self == Effect::Delete));
+        };
+        out.push(2 | u8::from(*typed) | u8::from(expires_ms.is_some()) << 2 | u8::from(*has_siblings) << 3);
+        expires_ms.iter().for_each(|at_ms| put_u64(out, *at_ms));
+        put_bytes(out, bytes);
+    }
+
+    /// The reverse of [`Effect::encode`].
+    pub fn decode(input: &mut Reader) -> Option<Effect> {
+        Some(match input.u8().ok()? {
+            0 => Effect::None,
+            1 => Effect::Delete,
+            flags => {
+                let expires_ms = if flags & 4 != 0 { Some(input.u64().ok()?) } else { None };
+                let (typed, has_siblings) = (flags & 1 != 0, flags & 8 != 0);
+                Effect::Set(Entry { bytes: input.bytes().ok()?, expires_ms, typed, has_siblings })
+            }
+        })
+    }
+
+    /// The value that follows from an old one.
+    pub fn on(self, old: impl FnOnce() -> Option<Entry>) -> Option<Entry> {
+        match self {
+            Effect::None => old(),
+            Effect::Set(new) => Some(new),
+            Effect::Delete => None,
+        }
+    }
+}
+
+impl From<Option<Entry>> for Effect {
+    #[inline]
+    fn from(value: Option<Entry>) -> Effect {
+        value.map_or(Effect::Delete, Effect::Set)
+    }
 }
 
 /// The result of a change.
@@ -55,12 +98,14 @@ pub struct Conditions {
     pub wall_ms: u64,
     /// The keyspace notifications that the change is to make.
     pub events: EventFlags,
+    /// The injected bug.
+    pub bug: Bug,
 }
 
 impl Conditions {
     /// This time, without notifications.
     pub fn at(wall_ms: u64) -> Conditions {
-        Conditions { wall_ms, events: EventFlags::default() }
+        Conditions { wall_ms, events: EventFlags::default(), bug: Bug::None }
     }
 }
 
@@ -139,6 +184,18 @@ pub trait View {
     fn history(&self, _key: &Bytes) -> Result<KeyHistory, Unavailable> {
         Err(Unavailable)
     }
+
+    /// What a [lock](crate::changes::transaction::Lock::keep) keeps of a key that the change has read. If an earlier request of the batch
+    /// has written the key, its revision is not known yet, and the change runs again in the next batch.
+    fn before_lock(&self, _key: &Bytes) -> Result<Bytes, Unavailable> {
+        Err(Unavailable)
+    }
+
+    /// A change that [sees locks](crate::changes::transaction::SEES_LOCKS) waits at this one, as any other change would.
+    fn wait_at_lock(&self, _key: &Bytes) {}
+
+    /// The change writes the old value of a lock again. The key gets its old revision and origin back.
+    fn restore(&self, _key: &Bytes) {}
 
     /// The change is about to do long work. It may go on only as a large change, which gets more time (rule R58).
     fn begin_long_run(&self) -> Result<(), Unavailable> {

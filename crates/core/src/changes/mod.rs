@@ -7,7 +7,8 @@
 //! | [`awaited`] | how one request waits for several keys |
 //! | [`pages`] | the keys of the pages of large values |
 //! | [`flush`] | the record that deletes all older keys of a namespace |
-//! | [`rename`] | the records of a `RENAME` across slots |
+//! | [`transaction`] | the locks and records of transactions across slots |
+//! | [`rename`] | what an interrupted `RENAME` of an older release has left |
 
 pub mod awaited;
 pub mod change;
@@ -15,3 +16,4 @@ pub mod events;
 pub mod flush;
 pub mod pages;
 pub mod rename;
+pub mod transaction;

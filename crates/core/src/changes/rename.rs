@@ -1,12 +1,12 @@
-//! The record of a `RENAME` under way (`docs/internals/formats/rename.md`), and the keys that follow from it.
+//! The intent that an interrupted `RENAME` of a release up to 0.6 has left (`docs/internals/formats/transactions.md`), and the keys that
+//! follow from it.
 
 use crate::{
-    base::varint::{Reader, put_bytes},
-    changes::change::Entry,
-    records::key::{self, RenameKey},
+    base::varint::Reader,
+    records::key::{self, TransactionKey},
     records::slot::Slot,
 };
-use alloc::{format, vec};
+use alloc::format;
 use bytes::Bytes;
 
 const VERSION: u8 = 1;
@@ -14,10 +14,8 @@ const VERSION: u8 = 1;
 /// The most bytes of the source's name that its [conflict key](RenameIntent::conflict_key) repeats.
 const NAME_BYTES: usize = 200;
 
-/// The value of a receipt, after its version: the destination has got the value, ...
+/// The value of a receipt if the destination has got the value. Any other receipt says that it never will.
 pub const STORED: Bytes = Bytes::from_static(&[1, 1]);
-/// ... or never will.
-pub const REFUSED: Bytes = Bytes::from_static(&[1, 0]);
 
 /// Where a parked value must go.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -30,45 +28,24 @@ pub struct RenameIntent {
     pub to: Bytes,
     /// The digest of the destination's value when the command began.
     pub replaced: Option<u128>,
-    /// Another server has begun to finish the command, and may store the value at any time.
-    pub is_claimed: bool,
 }
 
 impl RenameIntent {
-    /// The stored value.
-    pub fn entry(&self) -> Entry {
-        let mut out = vec![VERSION, u8::from(self.is_claimed)];
-        put_bytes(&mut out, &self.from);
-        put_bytes(&mut out, &self.to);
-        out.extend(self.replaced.iter().flat_map(|digest| digest.to_le_bytes()));
-        Entry::string(out.into(), None)
-    }
-
-    /// The reverse of [`RenameIntent::entry`].
+    /// Reads the stored value of an intent.
     pub fn decode(key: &[u8], value: Bytes) -> Option<RenameIntent> {
         let mut input = Reader::new(value);
-        let [VERSION, claimed @ (0 | 1)] = input.array().ok()? else { return None };
+        let [VERSION, 0 | 1] = input.array().ok()? else { return None };
         let (from, to) = (input.bytes().ok()?, input.bytes().ok()?);
         let replaced =
             if input.remaining() > 0 { Some(u128::from_le_bytes(input.array().ok()?)) } else { None };
-        let id = RenameKey::Intent.id(key)?;
-        (input.remaining() == 0).then_some(RenameIntent { id, from, to, replaced, is_claimed: claimed == 1 })
+        let id = TransactionKey::RenameIntent.id(key)?;
+        (input.remaining() == 0).then_some(RenameIntent { id, from, to, replaced })
     }
 
     /// One of the command's temporary keys.
-    pub fn key(&self, kind: RenameKey) -> Bytes {
-        let (beside, id) = match kind {
-            // All commands with this destination share it.
-            RenameKey::Reservation => (&self.to, Entry::string(self.to.clone(), None).digest()),
-            RenameKey::Receipt => (&self.to, self.id),
-            RenameKey::Value | RenameKey::Intent => (&self.from, self.id),
-        };
-        kind.key(Slot::of(beside).number(), id)
-    }
-
-    /// The time since the command began.
-    pub fn age_ms(&self, wall_ms: u64) -> u64 {
-        wall_ms.abs_diff((self.id >> 64) as u64)
+    pub fn key(&self, kind: TransactionKey) -> Bytes {
+        let beside = if kind == TransactionKey::RenameReceipt { &self.to } else { &self.from };
+        kind.key(Slot::of(beside).number(), self.id)
     }
 
     /// A key of the client in the source's slot, for a value that neither the source nor the destination can take.
@@ -96,10 +73,9 @@ mod tests {
 
     #[test]
     fn an_intent_keeps_its_bytes() {
-        let intent =
-            RenameIntent { id: 7, from: "a".into(), to: "bc".into(), replaced: Some(2), is_claimed: true };
-        let (key, value) = (intent.key(RenameKey::Intent), intent.entry().bytes);
-        assert_eq!(value, [&b"\x01\x01\x01a\x02bc\x02"[..], &[0; 15]].concat());
+        let intent = RenameIntent { id: 7, from: "a".into(), to: "bc".into(), replaced: Some(2) };
+        let key = intent.key(TransactionKey::RenameIntent);
+        let value = Bytes::from([&b"\x01\x01\x01a\x02bc\x02"[..], &[0; 15]].concat());
         assert_eq!(key[8..], [&b"\x03\x3c\x87"[..], &[255; 16], &[3], &[0; 15], &[7]].concat());
         assert_eq!(RenameIntent::decode(&key, value.slice(..9)), None);
         assert_eq!(RenameIntent::decode(&key, value), Some(intent));

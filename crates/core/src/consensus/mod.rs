@@ -6,7 +6,7 @@
 //! | `acceptor` | an owner's promises and votes, and its commits |
 //! | `proposer` | the rounds that decide a batch, and the reads that need no batch |
 //! | `failover` | requests of namespaces whose proposer is silent |
-//! | `duties` | a proposer's background work: expiry, flushed keys, pages without a root, unfinished renames |
+//! | `duties` | a proposer's background work: expiry, flushed keys, pages without a root, unfinished transactions |
 
 pub(crate) mod acceptor;
 pub(crate) mod duties;

@@ -296,6 +296,7 @@ impl Listing {
         let listed = match &self.flushes {
             KnownFlushes::Marker(marker) if marker.deletes_origin(key, Some(summary.origin)) => return,
             KnownFlushes::Unknown => Listed::Undecided,
+            _ if summary.is_locked => Listed::Undecided,
             _ if cx.now.wall_ms < summary.expires_ms && !is_collectable() => {
                 if summary.is_typed {
                     Listed::Typed(summary.digest)

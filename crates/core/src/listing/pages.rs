@@ -11,6 +11,7 @@ use super::lister::{NAMESPACE_PAGE_KEYS, following};
 use crate::{
     base::ids::MemberNumber,
     base::small_sort::SmallSort,
+    changes::transaction::Lock,
     limits::{LIST_KEYS, LIST_READS},
     local::replica::Context,
     operations::expiry::{asks_proposer, needs_tombstone},
@@ -22,6 +23,7 @@ use crate::{
     records::key::Databases,
     records::point::Point,
     records::slot::Slot,
+    records::version::Record,
 };
 use alloc::{collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
@@ -180,8 +182,16 @@ impl ListOp {
         match outcome {
             Outcome::Read(read) => {
                 let key = &self.disputed[usize::from(number)];
-                if let Some(newest) = read.record.plain(cx.now.wall_ms)
+                let lock = Lock::within(&read.record);
+                let unlocked = lock.as_ref().map(|lock| lock.aborted(&read.record));
+                let is_typed = |record: &Record| record.plain(cx.now.wall_ms).map(|it| it.typed);
+                let depends_on_outcome = lock.zip(unlocked.as_ref()).is_some_and(|(lock, old)| {
+                    is_typed(old).is_none() || is_typed(old) != is_typed(&lock.committed(&read.record))
+                });
+                let waits = depends_on_outcome && asks_proposer(key, self.request.level, cx);
+                if let Some(newest) = unlocked.as_ref().unwrap_or(&read.record).plain(cx.now.wall_ms)
                     && !read.may_be_flushed
+                    && !waits
                 {
                     let KeyPage { keys, digests, strings, .. } = &mut self.page;
                     let last = keys.len();
@@ -193,6 +203,7 @@ impl ListOp {
                         *strings += 1;
                     }
                 } else if read.may_be_flushed
+                    || waits
                     || !read.record.versions.is_empty() && cx.decides_expiry(key)
                     || needs_tombstone(key, &read.record, cx) && asks_proposer(key, self.request.level, cx)
                 {

@@ -195,6 +195,11 @@ impl Liveness {
         self.peers.get(&peer).is_some_and(|peer| peer.live)
     }
 
+    /// Whether the peer has been live over one link since this monotonic time, and so is the same process.
+    pub(crate) fn is_live_since(&self, peer: MemberNumber, since_ms: u64) -> bool {
+        self.peers.get(&peer).is_some_and(|peer| peer.live && peer.live_since_ms <= since_ms)
+    }
+
     /// Whether nothing has arrived from the peer for this long. That is normal if the peer has had no requests.
     pub(crate) fn is_silent(&self, peer: MemberNumber, for_ms: u64, now: Now) -> bool {
         self.peers.get(&peer).is_none_or(|peer| peer.heard_ms + for_ms <= now.mono_ms)

@@ -1,14 +1,16 @@
 //! Holds back the reads and listings that have found an expired value, until the proposer has decided the expiry (rule R76).
-//! The proposer also judges the values that a flush may have deleted (rule R88).
+//! The proposer also judges the values that a flush may have deleted (rule R88). A read that has found a lock asks it in the same way, and so waits in its queue.
 //!
 //! The further requests carry the ticket of the client's request, so they are forwarded like any other.
 
 use crate::{
     Knob,
     bug::Bug,
+    changes::transaction::{AttemptId, Lock},
     knob,
     limits::EXPIRY_WINDOW_MS,
     local::replica::Context,
+    operations::roles::reaches_majority,
     protocol::request::{Level, Need, Op, Outcome, Rejected, Request, Ticket},
     records::key::StoredKey,
     records::slot::Slot,
@@ -100,6 +102,19 @@ struct HeldAnswer {
     failure: Option<Rejected>,
 }
 
+/// What a read does about a lock.
+#[derive(Debug)]
+enum AtLock {
+    /// It waits at the proposer.
+    Waits,
+    /// It is doing so. With its answer if nobody can tell the outcome, and the slot that decides.
+    Waiting(Box<Outcome>, Slot),
+    /// It has passed the proposer. A lock is later than that, so its old value was current during the read.
+    HasPassed,
+    /// Its level does not ask the proposer, so it takes the old value.
+    Ignores,
+}
+
 /// A read or a listing.
 #[derive(Debug)]
 struct OpenRead {
@@ -113,6 +128,7 @@ struct OpenRead {
     held: Option<Box<HeldAnswer>>,
     /// The read is repeated with the next tick.
     is_paused: bool,
+    at_lock: AtLock,
 }
 
 /// The open reads and listings. Each has a request at the coordinator, or had one since the last tick, so its limits bound them.
@@ -138,18 +154,28 @@ impl ExpiryGate {
     ) {
         let deadline_ms = cx.now.mono_ms.saturating_add(timeout_ms);
         let decides_expiry = read.as_ref().is_some_and(|(key, _)| cx.decides_expiry(key));
-        let (held, is_paused) = (None, false);
+        let (held, is_paused, at_lock) = (None, false, AtLock::Waits);
         self.open.insert(
             ticket,
-            OpenRead { keyspace, read, decides_expiry, timeout_ms, deadline_ms, held, is_paused },
+            OpenRead { keyspace, read, decides_expiry, timeout_ms, deadline_ms, held, is_paused, at_lock },
         );
     }
 
     /// A read of the sharded keyspace enters only with its answer, so that other reads cost nothing here.
     pub(crate) fn begin_sharded(&mut self, ticket: Ticket, read: Request, cx: &Context<'_>) {
-        if !self.open.contains_key(&ticket) && asks_proposer(&read.key, read.level, cx) {
-            let keyspace = Keyspace::Sharded { is_strict: read.level.strict };
+        if !self.open.contains_key(&ticket) {
+            let (keyspace, asks) = (
+                Keyspace::Sharded { is_strict: read.level.strict },
+                asks_proposer(&read.key, read.level, cx),
+            );
             self.begin(ticket, keyspace, Some((read.key, read.level)), read.timeout_ms, cx);
+            self.open.entry(ticket).and_modify(|it| {
+                it.at_lock = match asks {
+                    true if cx.config.bug.is(Bug::GetPassesLock) => AtLock::HasPassed,
+                    true => AtLock::Waits,
+                    false => AtLock::Ignores,
+                }
+            });
         }
     }
 
@@ -166,8 +192,23 @@ impl ExpiryGate {
 
     /// Takes the reply with this index in the outbox.
     pub(crate) fn on_reply(&mut self, at: usize, cx: &mut Context<'_>) -> ExpiryStep {
-        let (ticket, outcome) = &cx.out.replies[at];
-        let Some(open) = self.open.get_mut(ticket) else { return ExpiryStep::Answer };
+        let ticket = cx.out.replies[at].0;
+        let Some(open) = self.open.get_mut(&ticket) else { return ExpiryStep::Answer };
+        let primary = match (&open.at_lock, &cx.out.replies[at].1) {
+            (AtLock::Waiting(_, primary), _) => Some(*primary),
+            (_, Outcome::Read(found)) => AttemptId::holding(&found.record).map(|it| it.primary),
+            _ => None,
+        };
+        let is_undecidable = primary.is_some_and(|slot| reaches_majority(slot, Level::MAJORITY, cx).is_err());
+        match open.pass_lock(&mut cx.out.replies[at].1, is_undecidable, cx.now) {
+            Some(ExpiryStep::Answer) => {
+                self.open.remove(&ticket);
+                return ExpiryStep::Answer;
+            }
+            Some(ask) => return ask,
+            None => {}
+        }
+        let outcome = &cx.out.replies[at].1;
         let is_expired = match (open.keyspace, outcome, &open.read) {
             (Keyspace::Sharded { .. }, Outcome::Read(found), Some((key, _))) => {
                 needs_tombstone(key, &found.record, cx)
@@ -187,6 +228,51 @@ impl ExpiryGate {
 }
 
 impl OpenRead {
+    /// Waits at the lock in an outcome, or takes it out. `None`: the outcome is that of a key without a lock.
+    fn pass_lock(&mut self, outcome: &mut Outcome, is_undecidable: bool, now: Now) -> Option<ExpiryStep> {
+        let mut primary = None;
+        if let Outcome::Read(found) = outcome
+            && let Some(lock) = Lock::within(&found.record)
+        {
+            (found.record, primary) = (lock.aborted(&found.record), Some(lock.attempt.primary));
+        }
+        let (key, level) =
+            self.read.clone().filter(|_| primary.is_some() || !matches!(self.at_lock, AtLock::Waits))?;
+        let wait = |open: &OpenRead| {
+            open.request(key.clone(), Op::Rmw { change: Bytes::new() }, Level::MAJORITY, now)
+        };
+        let request = match (&self.at_lock, &*outcome) {
+            (AtLock::Ignores, _) => return Some(ExpiryStep::Answer),
+            (AtLock::HasPassed, _) => return None,
+            (AtLock::Waits, _) if is_undecidable && !self.keyspace.needs_decision() => {
+                return Some(ExpiryStep::Answer);
+            }
+            (AtLock::Waits, _) => {
+                self.at_lock = AtLock::Waiting(Box::new(outcome.clone()), primary?);
+                wait(self)
+            }
+            (_, Outcome::Changed(_)) => {
+                // The wait may have outlasted the deadline, which the proposer has then extended.
+                (self.at_lock, self.deadline_ms) =
+                    (AtLock::HasPassed, self.deadline_ms.max(now.mono_ms + self.timeout_ms / 2));
+                self.request(key, Op::Get, level, now)
+            }
+            // The proposer has failed. The next one can be asked again.
+            (_, Outcome::Unknown { .. }) if now.mono_ms < self.decides_until_ms() => wait(self),
+            (AtLock::Waiting(old, _), failure) => {
+                let lacks_majority =
+                    is_undecidable || matches!(failure, Outcome::Rejected(Rejected::NoQuorum { .. }));
+                *outcome = match *failure {
+                    _ if lacks_majority && !self.keyspace.needs_decision() => (**old).clone(),
+                    Outcome::Rejected(reason) => Outcome::Rejected(reason),
+                    _ => Outcome::Rejected(Rejected::Locked),
+                };
+                return Some(ExpiryStep::Answer);
+            }
+        };
+        Some(ExpiryStep::Ask(vec![request]))
+    }
+
     fn on_found(&mut self, outcome: &mut Outcome, is_expired: bool, now: Now) -> ExpiryStep {
         let overdue = match (&mut *outcome, &self.read) {
             (Outcome::Read(found), Some((key, _)))

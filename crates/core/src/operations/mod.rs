@@ -63,7 +63,7 @@ impl Origin {
         if let Origin::Peer(member, ..) = self { Some(*member) } else { None }
     }
 
-    /// Routes the answer to a client's read through the expiry gate, if a version is near its expiry (rule R76).
+    /// Routes the answer to a client's read through the expiry gate, if the key is locked or a version is near its expiry (rule R76).
     #[inline]
     pub(crate) fn note_expiry(
         self,
@@ -76,7 +76,7 @@ impl Origin {
             && record
                 .versions
                 .iter()
-                .any(|it| crate::operations::expiry::is_near_expiry(key, it.expires_ms, cx))
+                .any(|it| it.is_lock() || crate::operations::expiry::is_near_expiry(key, it.expires_ms, cx))
         {
             let timeout_ms = remaining_ms(deadline_ms, cx.now.mono_ms).into();
             let read = Request { key: key.clone(), op: Op::Get, level, timeout_ms };

@@ -4,7 +4,7 @@ use crate::{
     local::replica::Context,
     protocol::message::OpId,
     protocol::outbox::Action,
-    protocol::request::{Basis, Level, Op, Outcome, Receipt, Reply, RmwAnswer, WriteAnswer},
+    protocol::request::{Basis, Level, Op, Outcome, Receipt, Rejected, Reply, RmwAnswer, WriteAnswer},
     records::version::{Entry, Payload, RetryOutcome, RetryToken, Token, Write},
     time::hlc::Hlc,
 };
@@ -21,11 +21,24 @@ pub(crate) struct RmwOp {
     pub(crate) is_proposed: bool,
     /// The request only reads, and another owner is the proposer. It never joins a queue here.
     pub(crate) spares_proposer: bool,
+    /// The request has waited at a lock.
+    pub(crate) has_met_lock: bool,
 }
 
 impl RmwOp {
+    /// Why the request is refused at its deadline.
+    pub(crate) fn late_reason(&self) -> Rejected {
+        if self.has_met_lock { Rejected::Locked } else { Rejected::Overloaded }
+    }
+
     pub(crate) fn new(request: RmwRequest, client_level: Level) -> Box<RmwOp> {
-        Box::new(RmwOp { request, client_level, is_proposed: false, spares_proposer: false })
+        Box::new(RmwOp {
+            request,
+            client_level,
+            is_proposed: false,
+            spares_proposer: false,
+            has_met_lock: false,
+        })
     }
 }
 
@@ -65,9 +78,10 @@ impl RmwRequest {
         }
     }
 
-    /// Whether the request [declares](crate::changes::change::READ_ONLY) that it writes nothing.
-    pub(crate) fn is_read_only(&self) -> bool {
-        matches!(self, RmwRequest::Apply(change) if change.first() == Some(&crate::changes::change::READ_ONLY))
+    /// Whether the request is a change with this first byte, such as [`READ_ONLY`](crate::changes::change::READ_ONLY).
+    #[inline]
+    pub(crate) fn begins_with(&self, byte: u8) -> bool {
+        matches!(self, RmwRequest::Apply(change) if change.first() == Some(&byte))
     }
 
     /// Whether the request is known to be large before it runs (rule R58).

@@ -13,8 +13,8 @@ use alloc::{collections::BTreeMap, vec, vec::Vec};
 #[derive(Debug, Default)]
 struct OperationEntry {
     generation: u32,
-    /// A request of this server's clients that another server works on.
-    is_outgoing: bool,
+    /// The request waits for other requests: it was forwarded for a client of this server, or is [set aside](Operations::set_aside).
+    is_passive: bool,
     operation: Option<Operation>,
 }
 
@@ -30,8 +30,8 @@ pub(crate) struct Operations {
     deadlines: BTreeMap<u64, Vec<OpId>>,
     /// For each slot, the number of local operations. Usually 0 on a server that forwards the slot's requests.
     local: Vec<u16>,
-    /// How many entries are outgoing.
-    outgoing: usize,
+    /// How many entries are passive.
+    passive: usize,
 }
 
 /// Width of a deadline bucket, as a power of two of milliseconds.
@@ -64,9 +64,19 @@ impl Operations {
         self.len() >= self.capacity / 2
     }
 
-    /// Whether a peer's request may begin. Outgoing requests do not count: two servers that forward to each other would deadlock.
+    /// Whether a peer's request may begin. Passive requests do not count: two servers that forward to each other would deadlock.
     pub(crate) fn admits_forwarded(&self) -> bool {
-        self.len() - self.outgoing < self.capacity / 2
+        self.len() - self.passive < self.capacity / 2
+    }
+
+    /// Notes that a request waits for a transaction, whose own requests need room. False: too many wait already.
+    pub(crate) fn set_aside(&mut self, op: OpId) -> bool {
+        let entry = &mut self.entries[op.entry() as usize];
+        if !entry.is_passive && self.passive < self.capacity {
+            entry.is_passive = true;
+            self.passive += 1;
+        }
+        entry.is_passive
     }
 
     /// How much longer than usual a healthy owner may take to answer, in milliseconds. Under load its answers come in batches. To treat
@@ -84,8 +94,8 @@ impl Operations {
         let deadline_ms = operation.deadline_ms;
         self.local[usize::from(operation.slot.number())] += u16::from(operation.kind.is_local());
         let entry = &mut self.entries[index as usize];
-        entry.is_outgoing = !operation.kind.is_local() && operation.origin.peer().is_none();
-        self.outgoing += usize::from(entry.is_outgoing);
+        entry.is_passive = !operation.kind.is_local() && operation.origin.peer().is_none();
+        self.passive += usize::from(entry.is_passive);
         entry.operation = Some(operation);
         let generation = entry.generation;
         let id = OpId::new(self.starts, index, generation);
@@ -130,7 +140,7 @@ impl Operations {
         let entry = &mut self.entries[index];
         let operation = entry.operation.take()?;
         entry.generation = entry.generation.wrapping_add(1);
-        self.outgoing -= usize::from(entry.is_outgoing);
+        self.passive -= usize::from(entry.is_passive);
         self.local[usize::from(operation.slot.number())] -= u16::from(operation.kind.is_local());
         self.free.push(index as u32);
         Some(operation)

@@ -34,8 +34,8 @@ pub enum Action {
     Policy(MemberNumber, Bytes),
     /// This key, for which clients of this server may wait, has a new value.
     Wake(Bytes),
-    /// This [intent](crate::records::key::RenameKey::Intent) has existed for a while: finish its `RENAME`. Repeated until the intent is deleted.
-    FinishRename(Bytes),
+    /// Run this duty in the background, then call [`Shard::on_duty_done`](crate::shard::Shard::on_duty_done).
+    Run(crate::changes::transaction::Duty),
     /// Pass this message of a peer, with its slot, to publish and subscribe.
     PubSub(MemberNumber, Slot, Bytes),
     /// Publish the [messages](crate::changes::change::Changed::messages) of a decided change. Empty: such a change may have taken effect, and its
@@ -97,6 +97,8 @@ pub enum Event {
     BeatenBelowMajority,
     /// A plain write has arrived late, and has replaced read-modify-writes that were applied after it (rule R32).
     ChangesUndone,
+    /// A request has begun to wait at the lock of a transaction across slots.
+    LockWait,
     /// A record was repaired by a read.
     ReadRepair,
     /// A printed version clock was cut to the configured number of pairs.

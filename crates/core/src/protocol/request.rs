@@ -393,6 +393,8 @@ pub enum Rejected {
     Damaged,
     /// Key, value or level out of bounds.
     BadRequest,
+    /// A transaction across slots has held the key until the deadline.
+    Locked,
     /// A read did not get enough answers before its deadline.
     ReadTimeout {
         /// How many are needed.

@@ -70,6 +70,8 @@ pub(crate) enum Step {
     ForwardRead(OpId),
     /// The copies of a slot have differed for a while.
     Behind(Slot),
+    /// The record of a transaction with this key says that it has committed or aborted.
+    AttemptEnded(Bytes),
     /// The fetch from an old owner of a slot has ended.
     CaughtUp(Slot, MemberNumber, FetchOutcome),
 }

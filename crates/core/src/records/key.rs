@@ -282,7 +282,7 @@ pub fn temporary(slot_number: u16, id: u128) -> Bytes {
 }
 
 /// Whether a stored key is [temporary].
-pub(crate) fn is_temporary(key: &[u8]) -> bool {
+pub fn is_temporary(key: &[u8]) -> bool {
     is_hidden(key) && key.get(MAGIC.len()) == Some(&TEMPORARY)
 }
 
@@ -300,23 +300,29 @@ pub fn is_flush_marker(key: &[u8]) -> bool {
     is_hidden(key) && key.len() == MAGIC.len() + 3 + FLUSH_MARKER.len() && key[MAGIC.len()] == TEMPORARY
 }
 
-/// A temporary key of a `RENAME` across slots.
+/// A temporary key of a transaction across slots, or of the `RENAME` across slots of a release up to 0.6.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum RenameKey {
-    /// In the destination's slot: a `RENAMENX` is under way.
-    Reservation = 0,
+pub enum TransactionKey {
     /// In the destination's slot: whether the value was stored.
-    Receipt = 1,
+    RenameReceipt = 1,
     /// In the source's slot: the value on its way.
-    Value = 2,
-    /// In the source's slot: where the value must go. It exists until the command is finished, and sorts behind all other temporary keys.
-    Intent = 3,
+    RenameValue = 2,
+    /// In the source's slot: where the value must go.
+    RenameIntent = 3,
+    /// A [`TransactionRecord`](crate::changes::transaction::TransactionRecord).
+    Record = 4,
 }
 
-impl RenameKey {
+impl TransactionKey {
     /// The stored key. `id` names the command, and has its wall-clock milliseconds in the upper half.
     pub fn key(self, slot_number: u16, id: u128) -> Bytes {
         [&temporary(slot_number, u128::MAX)[..], &[self as u8], &id.to_be_bytes()].concat().into()
+    }
+
+    /// Whether a stored key is a record or an intent. These exist until their work is done, and sort behind all other temporary keys.
+    #[inline]
+    pub fn needs_finishing(key: &[u8]) -> bool {
+        is_temporary(key) && TransactionKey::Record.id(key).or(TransactionKey::RenameIntent.id(key)).is_some()
     }
 
     /// The id in a stored key of this kind.

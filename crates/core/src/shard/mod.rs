@@ -45,7 +45,7 @@ pub use stats::ShardStats;
 use crate::{
     base::ids::{Epoch, MemberNumber},
     bug::Bug,
-    consensus::duties::{ActiveExpiry, FlushReclaimer, IntentFinder, PageSweep},
+    consensus::duties::{ActiveExpiry, FlushReclaimer, PageSweep, TransactionFinder},
     limits::{CELLS, SERVING_MS},
     listing::lister::Lister,
     local::hints::Hints,
@@ -103,7 +103,7 @@ struct Machines {
     sweep: PageSweep,
     reclaimer: FlushReclaimer,
     active_expiry: ActiveExpiry,
-    renames: IntentFinder,
+    transactions: TransactionFinder,
     lister: Lister,
     expiries: crate::operations::expiry::ExpiryGate,
     snapshots: crate::requests::snapshot::SnapshotService,
@@ -131,7 +131,7 @@ impl Shard {
             sweep: PageSweep::default(),
             reclaimer: FlushReclaimer::default(),
             active_expiry: ActiveExpiry::default(),
-            renames: IntentFinder::default(),
+            transactions: TransactionFinder::default(),
             lister: Lister::default(),
             expiries: Default::default(),
             snapshots: Default::default(),
@@ -247,7 +247,7 @@ impl Shard {
                 machines.sweep.tick(machines.coordinator.proposer(), cx);
                 machines.reclaimer.tick(machines.coordinator.proposer(), cx);
                 machines.active_expiry.tick(machines.coordinator.proposer(), cx);
-                machines.renames.tick(cx);
+                machines.transactions.tick(cx);
             }
             machines.catch_up.tick(&mut machines.gc, &mut machines.comparer, cx);
             machines.report_ready(cx);
@@ -557,6 +557,7 @@ impl Shard {
         let has_background_work = comparer.needs_ticks()
             || self.machines.catch_up.left() > 0
             || self.env.replica.leases.has_work(now.mono_ms)
+            || self.env.replica.has_transactions()
             || rebuilds.has_work()
             || self.machines.reclaimer.has_work()
             || self.machines.active_expiry.has_work()

@@ -4,10 +4,11 @@ use super::{Machines, Shard};
 use crate::{
     base::ids::MemberNumber,
     base::small_map::SmallMap,
-    consensus::proposer::{CheckedGets, LeaseObstacle, OwnCopy},
+    changes::transaction::Duty,
+    consensus::proposer::{CheckedGets, LeaseObstacle, OwnCopy, Proposer},
     local::eviction::{Quota, UseTracking},
-    local::replica::Context,
     local::replica::uses::{self, CellUses},
+    local::replica::{Context, NotedTransactions},
     operations::Origin,
     operations::expiry::{ExpiryStep, Keyspace},
     operations::roles::is_ordered,
@@ -55,6 +56,25 @@ impl Shard {
     /// The time of an [`Action::DelayBatch`](crate::protocol::outbox::Action::DelayBatch) is over.
     pub fn end_batch_delays(&mut self, now: Now, store: &mut dyn Storage, out: &mut Outbox) {
         self.input(now, store, out, |machines, cx| machines.coordinator.proposer().wake_queues(cx));
+    }
+
+    /// The program has ended the duty of an [`Action::Run`](crate::protocol::outbox::Action::Run). `replies`: one for each transaction of
+    /// a group, or none if its outcome is unknown.
+    pub fn on_duty_done(
+        &mut self,
+        duty: Duty,
+        replies: Vec<Bytes>,
+        now: Now,
+        store: &mut dyn Storage,
+        out: &mut Outbox,
+    ) {
+        self.input(now, store, out, |machines, cx| match duty {
+            Duty::Group(key, _) => {
+                let Proposer { paxos, operations } = machines.coordinator.proposer();
+                paxos.groups.end(&key, replies, operations, cx);
+            }
+            duty => NotedTransactions::of(cx).duty_done(&duty, now.mono_ms),
+        });
     }
 
     /// A client's request for a key of this shard. The ticket comes back exactly once: in `out.replies`, or with

@@ -4,14 +4,15 @@
 use super::Machines;
 use crate::{
     base::ids::Lsn,
-    consensus::acceptor,
+    changes::transaction::AttemptId,
+    consensus::{acceptor, duties::TransactionFinder, proposer::Proposer},
     local::hints::StoredHints,
     local::replica::DecisionWaiters,
     local::replica::Parked,
     local::replica::Trees,
     local::replica::proposals::loaded::loaded,
     local::replica::quota::Quotas,
-    local::replica::{Context, Current, LookupResult, NotedIntents, refusal},
+    local::replica::{Context, Current, LookupResult, refusal},
     operations::Origin,
     protocol::message::{BatchAnswer, Body, Delivered, ReadVerdict, RepairVerdict, Terms, WriteVerdict},
     protocol::outbox::Event,
@@ -80,6 +81,7 @@ impl Machines {
                     self.coordinator.begin_ordered(Origin::Client(ticket), read.slot(), *read, cx)
                 }
                 Step::ForwardRead(op) => self.coordinator.forward_read(op, cx),
+                Step::AttemptEnded(key) => TransactionFinder::finish_if_due(key, cx),
                 Step::Behind(slot) => self.comparer.slot_behind(slot, cx),
                 Step::CaughtUp(slot, from, outcome) => self.catch_up.fetched(slot, from, outcome, cx),
             }
@@ -122,16 +124,12 @@ impl Machines {
             Ok(current) => current,
             Err(error) => return self.refuse(slot, task, error, cx),
         };
-        if let Some(strict) = self.coordinator.reads().strictness_of_quorum_read(&task)
-            && NotedIntents::delays_read(slot, &key, &current.record, strict, cx)
+        if let Task::Mint(op) = task
+            && let Some(holder) = AttemptId::holding(&current.record)
+            && let Proposer { paxos, operations } = self.coordinator.proposer()
+            && paxos.holds_back(op, holder, operations, cx)
         {
-            if let Task::Read(op) = task
-                && NotedIntents::is_overdue(slot, &key, cx)
-                && self.coordinator.reads().shed_read(op, cx)
-            {
-                return;
-            }
-            if let Err(task) = DecisionWaiters::push(slot, &key, task, strict, cx) {
+            if let Err(task) = DecisionWaiters::push(slot, &key, task, true, cx) {
                 self.refuse(slot, *task, LoadError::Io, cx);
             }
             return;
@@ -288,7 +286,7 @@ impl Machines {
             || self.reclaimer.paged(&page, cx)
             || crate::local::replica::ObservedSlots::paged(&page, cx)
             || self.snapshots.paged(&page, cx)
-            || self.renames.paged(&page, cx)
+            || self.transactions.paged(&page, cx)
             || Quotas::searched_page(&page, cx)
             || self.lister.listed_page(&page, cx)
             || self.comparer.listed_page(page, cx);

@@ -5,6 +5,7 @@
 //! and that no request is answered twice.
 
 pub mod kinds;
+mod locks;
 mod memory;
 mod pinned;
 mod renames;
@@ -18,6 +19,7 @@ use clockwise_core::{
     bug::Bug,
     changes::change::{Changed, Conditions, Effect, Entry, Target},
     changes::flush::DatabaseSet,
+    changes::transaction::{Duty, SEES_LOCKS},
     local::hints::HintBudget,
     membership::layout_log::LayoutRecord,
     placement::layout::{Addresses, Layout, LayoutSpec, Member},
@@ -63,8 +65,8 @@ pub struct Cluster {
     pub events: Vec<(MemberNumber, Event)>,
     /// The messages of publish and subscribe that have arrived, each with its receiver and its sender.
     pub published: Vec<(u32, u32, clockwise_core::records::slot::Slot, Bytes)>,
-    /// The intents that servers were told to finish.
-    pub renames: Vec<(u32, Bytes)>,
+    /// The duties that servers were given and have not ended.
+    pub duties: Vec<(u32, Duty)>,
     /// Links that lose every message, as (from, to).
     pub cut: Vec<(u32, u32)>,
     /// Which messages the network loses, on all links.
@@ -109,13 +111,16 @@ fn first(layout: Arc<Layout>) -> Arc<LayoutRecord> {
 
 /// Changes for tests: `+` adds a number, `?` sets a value if there is none, `=` only reads. Each returns the value after
 /// it. `#` and a text stores the text as a typed value. `@` sets the expiry, or
-/// without a number removes it. `&` begins a change of [`several`], and `>` one of [`renames`].
+/// without a number removes it. `&` begins a change of [`several`], `>` one of [`renames`], and [`SEES_LOCKS`] one of [`locks`].
 fn apply(change: &Bytes, target: Target<'_>, _: Conditions) -> Changed {
     if let Some(change) = change.strip_prefix(b"&") {
         return several::apply(change, target).unwrap_or_else(|_| Changed::new(Effect::None, Bytes::new()));
     }
     if let Some(change) = change.strip_prefix(b">") {
         return renames::apply(change, Slot::of(target.key));
+    }
+    if let Some(step) = change.strip_prefix(&[SEES_LOCKS]) {
+        return locks::apply(step, target);
     }
     if *change == "~flush" {
         let request = Effect::Set(DatabaseSet::from(Databases::All(None)).to_request());
@@ -196,7 +201,7 @@ impl Cluster {
             fast_replies: BTreeMap::new(),
             events: Vec::new(),
             published: Vec::new(),
-            renames: Vec::new(),
+            duties: Vec::new(),
             cut: Vec::new(),
             lost: None,
             ready: BTreeSet::new(),
@@ -267,7 +272,7 @@ impl Cluster {
                 | Action::Wake(_)
                 | Action::Publish(..)
                 | Action::Policy(..) => {}
-                Action::FinishRename(intent) => self.renames.push((number, intent)),
+                Action::Run(duty) => self.duties.push((number, duty)),
                 Action::PubSub(from, slot, bytes) => self.published.push((number, from.0, slot, bytes)),
             }
         }
@@ -428,6 +433,19 @@ impl Cluster {
             self.pass(10);
             self.settle_with_disks();
         }
+    }
+
+    /// Like [`Cluster::pass_with_disks`]. Returns the duties of that time, each of which ends at once without success.
+    pub fn pass_with_duties(&mut self, ms: u64) -> Vec<(u32, Duty)> {
+        let mut all = Vec::new();
+        for _ in 0..ms / 10 {
+            self.pass_with_disks(10);
+            for (at, duty) in std::mem::take(&mut self.duties) {
+                all.push((at, duty.clone()));
+                self.with(at, |shard, now, store, out| shard.on_duty_done(duty, Vec::new(), now, store, out));
+            }
+        }
+        all
     }
 
     /// Gives another budget for hints to a server that has not done anything yet.

@@ -1,11 +1,10 @@
-//! Changes for tests that write the hidden keys of renames.
+//! Changes for tests that write the hidden keys that a `RENAME` of a release up to 0.6 has left.
 
 use bytes::Bytes;
 use clockwise_core::{
     changes::change::{Changed, Effect, Entry},
     changes::pages::{PageId, ROOT_BIT},
-    changes::rename::RenameIntent,
-    records::key::RenameKey::{Intent, Receipt, Value},
+    records::key::TransactionKey::{RenameIntent, RenameReceipt, RenameValue},
     records::slot::Slot,
 };
 
@@ -16,14 +15,10 @@ pub fn apply(change: &[u8], slot: Slot) -> Changed {
     let mut changed = Changed::new(Effect::None, Bytes::new());
     let set = |expires_ms| Effect::Set(Entry::string("v".into(), expires_ms));
     for id in first..end {
-        let [intent, receipt, value] = [Intent, Receipt, Value].map(|kind| kind.key(slot.number(), id));
+        let [intent, receipt, value] =
+            [RenameIntent, RenameReceipt, RenameValue].map(|kind| kind.key(slot.number(), id));
         changed.others.extend(match words[0] {
             "park" => vec![(value, set(None)), (intent, set(None))],
-            "park-k" => {
-                changed.effect = Effect::Delete;
-                let entry = RenameIntent { from: "k".into(), ..RenameIntent::default() }.entry();
-                vec![(value, set(None)), (intent, Effect::Set(entry))]
-            }
             "park-pages" => {
                 let bytes = [&[ROOT_BIT][..], &1u64.to_le_bytes()].concat().into();
                 let root = Effect::Set(Entry::new(bytes, None, true));

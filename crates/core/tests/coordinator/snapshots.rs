@@ -478,8 +478,8 @@ fn a_snapshot_lists_the_unfinished_renames() {
         let outcome = cluster.run(1, "k", crate::paxos::change(step), Level::SLOPPY);
         assert!(matches!(outcome, Outcome::Changed(_)), "{outcome:?}");
     }
-    let open = [0, 4].map(|id| key::RenameKey::Intent.key(slot().number(), id));
-    assert_eq!(reader_of(&mut cluster).intent_keys(), Ok(open.into()));
+    let open = [0, 4].map(|id| key::TransactionKey::RenameIntent.key(slot().number(), id));
+    assert_eq!(reader_of(&mut cluster).transaction_keys(), Ok(open.into()));
 }
 
 #[test]

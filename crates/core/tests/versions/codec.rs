@@ -5,7 +5,7 @@ use bytes::Bytes;
 use clockwise_core::{
     base::ids::{Actor, Dot, Epoch, MemberNumber},
     base::varint::{Malformed, Reader},
-    limits::{STORED_KEY_BYTES, VALUE_BYTES},
+    limits::{LOCK_BYTES, STORED_KEY_BYTES},
     records::version::{
         DotSet, Kind, Mark, Origin, Payload, Record, Repeated, Retries, Retry, RetryOutcome, RetryToken,
         Revision, SlotMeta, Token, Value, Version, Write,
@@ -333,13 +333,13 @@ fn keys_and_values_of_a_write_are_bounded() {
     let mut rng = fastrand::Rng::with_seed(7);
     let mut write = some_write(&mut rng);
     let zeros = |length: usize| Bytes::from(std::vec![0; length]);
-    write.payload = Payload::Value { bytes: zeros(VALUE_BYTES), expires_ms: None, typed: false };
+    write.payload = Payload::Value { bytes: zeros(LOCK_BYTES), expires_ms: None, typed: false };
     write.key = zeros(STORED_KEY_BYTES);
     assert!(read_write(&of_write(&write)).is_ok());
     write.key = zeros(STORED_KEY_BYTES + 1);
     assert!(read_write(&of_write(&write)).is_err());
     write.key = zeros(STORED_KEY_BYTES);
-    write.payload = Payload::Value { bytes: zeros(VALUE_BYTES + 1), expires_ms: None, typed: false };
+    write.payload = Payload::Value { bytes: zeros(LOCK_BYTES + 1), expires_ms: None, typed: false };
     assert!(read_write(&of_write(&write)).is_err());
 }
 

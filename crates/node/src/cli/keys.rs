@@ -1,4 +1,4 @@
-//! `keys`: the hottest keys, the largest keys, and keys with siblings.
+//! `keys`: the hottest keys, the largest keys, keys with siblings, and locked keys.
 
 use crate::{
     flags::KeyspaceFlags,
@@ -42,6 +42,9 @@ pub struct Keys {
     /// The keys that have several concurrent values. Reads one copy of all data
     #[arg(long, group = "report")]
     siblings: bool,
+    /// The keys that transactions across slots have locked, the oldest first. Reads one copy of all data
+    #[arg(long, group = "report")]
+    locked: bool,
     /// Only keys that match this pattern, such as 'cart:*'
     #[arg(long = "match", value_name = "PATTERN")]
     pattern: Option<OsString>,
@@ -95,6 +98,7 @@ impl Keys {
         let report: &[u8] = match () {
             () if self.hot => b"HOT",
             () if self.largest => b"LARGEST",
+            () if self.locked => b"LOCKED",
             () => b"SIBLINGS",
         };
         let (limit, database) =
@@ -178,7 +182,10 @@ impl Keys {
         all.missing_slots += part.missing_slots;
         merge_unanswered(&mut all.unanswered, part.unanswered);
         all.keys.extend(part.keys);
-        let rank = |key: &FoundKeyView| Reverse((if self.siblings { key.values } else { 0 }, key.bytes));
+        let rank = |key: &FoundKeyView| match &key.lock {
+            Some(lock) if self.locked => Reverse((0, lock.age_ms)),
+            _ => Reverse((if self.siblings { key.values } else { 0 }, key.bytes)),
+        };
         all.keys.sort_by(|a, b| (rank(a), &a.key.name).cmp(&(rank(b), &b.key.name)));
         all.keys.truncate(self.limit.into());
     }
@@ -197,11 +204,19 @@ impl Keys {
                 key_text(place),
             ]
         };
-        let table =
-            table(&["SIZE", "TYPE", "VALUES", "TTL", "OWNERS", "DB", "KEY"], found.keys.iter().map(row));
+        let table = match self.locked {
+            true => locks_table(&found.keys),
+            false => {
+                table(&["SIZE", "TYPE", "VALUES", "TTL", "OWNERS", "DB", "KEY"], found.keys.iter().map(row))
+            }
+        };
         let mut summary = format!("keys read: {}", found.examined);
-        if self.siblings || self.pattern.is_some() {
-            let which = if self.siblings { "with siblings" } else { "matching" };
+        if self.siblings || self.locked || self.pattern.is_some() {
+            let which = match () {
+                () if self.siblings => "with siblings",
+                () if self.locked => "locked",
+                () => "matching",
+            };
             summary.push_str(&format!("; {which}: {}", found.matched));
         }
         if found.cursor.is_some() {
@@ -235,6 +250,25 @@ fn left_out(namespaces: &[String]) -> String {
             clockwise_admin::names::listed(namespaces)
         ),
     }
+}
+
+fn locks_table(keys: &[FoundKeyView]) -> String {
+    let rows = keys.iter().filter_map(|FoundKeyView { key, lock, .. }| {
+        let lock = lock.as_ref()?;
+        let (slot, owners) = (lock.primary_slot.to_string(), lock.primary_owners.join(" "));
+        Some(vec![
+            span(lock.age_ms),
+            lock.transaction.clone(),
+            slot,
+            owners,
+            key.name.db.to_string(),
+            key_text(key),
+        ])
+    });
+    table(
+        &["AGE", "TRANSACTION", "PRIMARY SLOT", "ITS OWNERS", "DB", "KEY"],
+        Vec::from_iter(rows).into_iter(),
+    )
 }
 
 fn hot_text(hot: &HotKeysView) -> String {

@@ -11,7 +11,7 @@ use clockwise_admin::{
     names::find_member,
     replicas::shown,
     survey::{StatusReply, Survey, Surveyed, ask_first},
-    view::{HintsView, MemberView, MetricGroup, StatusView, WeakenedClient, WeakeningView},
+    view::{HintsView, MemberView, MetricGroup, StatusView},
 };
 use clockwise_tls::{format_time, now_s};
 use serde_json::{Value, json};
@@ -70,7 +70,6 @@ fn as_json(server: &str, survey: &Survey, findings: &Findings) -> Value {
         "problems": findings.reasons().collect::<Vec<_>>(),
         "warnings": warnings(survey, now_s()),
         "fault_tolerance": survey.tolerance(),
-        "weakenings": survey.weakenings(),
     })
 }
 
@@ -115,22 +114,9 @@ fn page(server: &str, survey: &Survey) -> String {
         text.push_str(&format!("\n{grade}: {}. {remedy}", finding.message()));
     }
     text.extend(warnings(survey, now_s()).iter().map(|why| format!("\nwarning: {why}")));
-    text.extend(survey.weakenings().iter().map(weakening));
     text.push_str(&last_backup(survey));
     text.push_str(default_user(survey));
     text.trim_end().to_owned() + "\n"
-}
-
-/// One kind of weaker guarantee, with its recent clients and its remedy.
-fn weakening(WeakeningView { message, remedy, count, clients, .. }: &WeakeningView) -> String {
-    let line = |WeakenedClient { server, address, name, library, user, command, age_ms }: &WeakenedClient| {
-        let ago = span(*age_ms);
-        format!(
-            "\n  {command} at {server}, {ago} ago: addr={address} name={name} lib-name={library} user={user}"
-        )
-    };
-    let clients: String = clients.iter().map(line).collect();
-    format!("\nweaker than Redis: {message}: {count}{clients}\n  {remedy}")
 }
 
 /// A server that was down during a backup knows only an earlier one.

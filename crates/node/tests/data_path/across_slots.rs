@@ -1,7 +1,6 @@
 //! Commands of several requests beside other clients, with more servers than copies.
 
 use crate::harness::{Cluster, run, text, wait_until};
-use clockwise::settings::WritesInPieces;
 use clockwise_admin::view::MetricGroup;
 use std::thread;
 
@@ -68,23 +67,42 @@ fn commands_that_have_arrived_run_although_the_client_has_closed() {
 }
 
 #[test]
-fn weaker_guarantees_are_counted_or_refused() {
-    let sadd = format!(
-        "SADD set {}",
-        (0..270_000).map(|member| (member % 100).to_string()).collect::<Vec<_>>().join(" ")
-    );
-    for (setting, reply, count) in [(WritesInPieces::Allow, "100", 1), (WritesInPieces::Refuse, "0", 0)] {
-        let cluster = Cluster::start_with(&[1, 1, 1], |settings| settings.writes_in_pieces = setting);
-        let mut client = cluster.servers[0].plain_client();
-        assert_eq!(run(&mut client, &format!("{sadd}; SCARD set")), reply);
-        assert_eq!(
-            run(&mut client, "WATCH a; MULTI; INCR a; INCR b; EXEC; WATCH a b; MULTI; INCR a; INCR b; EXEC"),
-            "2 2"
-        );
-        let metrics = cluster.servers[0].handle().metrics();
-        assert_eq!(
-            ["writes_in_pieces", "watches_across_slots"].map(|name| metrics.total(MetricGroup::Own, name)),
-            [count, 1]
-        );
+fn a_write_beyond_the_limits_is_refused_whole() {
+    let cluster = cluster();
+    let mut client = cluster.servers[0].plain_client();
+    let members: String = (0..270_000).map(|member| format!(" {member}")).collect();
+    for commands in [format!("SADD set{members}"), format!("MULTI; INCR a; SADD set{members}; EXEC")] {
+        let reply = run(&mut client, &commands);
+        assert!(reply.starts_with("TOOLARGE") && reply.contains("262144"), "{reply:.200}");
+        assert_eq!(client.text("EXISTS a set"), "0");
     }
+}
+
+#[test]
+fn transactions_are_counted_and_see_their_own_writes() {
+    let cluster = cluster();
+    let mut client = cluster.servers[0].plain_client();
+    for (commands, reply, count) in [
+        ("MULTI; INCR {t}a; SELECT 1; INCR {t}a; SELECT 0; MSET {t}b 1 {t}c 2; EXEC", "1 OK 1 OK OK", 0),
+        ("MULTI; INCR a; PING; EXEC", "1 PONG", 0),
+        ("MULTI; EVAL return(redis.call('incr','{t}b')) 0; RENAME {t}b {t}d; GET {t}d; EXEC", "2 OK 2", 0),
+        ("MULTI; INCR a; INCR b; EXEC", "2 1", 1),
+        ("WATCH a; MULTI; INCR a; INCR b; EXEC", "3 2", 2),
+        ("WATCH a; INCR a; MULTI; INCR a; INCR b; EXEC", "(nil)", 2),
+        ("MULTI; RENAME a c; INCR c; MGET a b c; DBSIZE; EXEC", "OK 5 (nil) 2 5 5", 3),
+    ] {
+        let reply_got = run(&mut client, commands);
+        let commits = cluster.servers[0].handle().metrics().total(MetricGroup::Own, "transaction_commits");
+        assert_eq!((&*reply_got, commits), (reply, count), "{commands}");
+    }
+}
+
+#[test]
+fn wait_counts_the_copies_of_every_key_of_a_transaction() {
+    let mut cluster = Cluster::periodic(&[1, 1, 1]);
+    let mut client = cluster.servers[0].plain_client();
+    assert_eq!(run(&mut client, "MULTI; INCR a; INCR b; EXEC; WAIT 2 20000"), "2");
+    assert_eq!(run(&mut client, "MULTI; INCR a; INCR b; EXEC"), "2 2");
+    cluster.servers[2].stop();
+    assert_eq!(client.text("WAIT 2 200"), "1");
 }

@@ -81,7 +81,7 @@ fn keys_are_tried_in_order_and_other_types_fail_only_a_new_client() {
     assert_eq!(client.text("LMPOP 3 a c b LEFT COUNT 9"), "c 4");
     assert!(client.text("BLPOP a s b 0").starts_with("WRONGTYPE"));
     assert!(client.text("BZPOPMIN b 0").starts_with("WRONGTYPE"));
-    assert!(client.text("BLMOVE b c LEFT LEFT 0").starts_with("CROSSSLOT"));
+    assert!(client.text("BLMOVE b s LEFT LEFT 0").starts_with("WRONGTYPE"));
     assert_eq!(client.text("BLPOP b -1"), "ERR timeout is negative");
     assert_eq!(client.text("BLPOP b 1e30"), "ERR timeout is out of range");
     assert_eq!(

@@ -68,17 +68,17 @@ fn commands_take_a_hundred_thousand_arguments() {
 }
 
 #[test]
-fn a_move_between_two_slots_is_refused_with_its_transaction() {
+fn a_move_between_two_slots_checks_both_types_first() {
     let (_cluster, mut client) = start(&[1]);
     client.converse(&[
         "RPUSH {q}a 1 2 3 => 3",
         "SADD {q}s m => 1",
-        "LMOVE {q}a other LEFT RIGHT => CROSSSLOT…",
-        "SMOVE {q}s other m => CROSSSLOT…",
-        "MULTI => OK",
-        "LPOP {q}a => QUEUED",
-        "RPOPLPUSH {q}a other => CROSSSLOT…",
-        "EXEC => EXECABORT…",
+        "SET other text => OK",
+        "LMOVE {q}a other LEFT RIGHT => WRONGTYPE…",
+        "SMOVE {q}s other m => WRONGTYPE…",
+        "DEL other => 1",
+        "SMOVE {q}s other absent => 0",
+        "RPOPLPUSH absent other => (nil)",
         "EXISTS other => 0",
         "RPOPLPUSH {q}a {q}a => 3",
         "LRANGE {q}a 0 -1 => 3 1 2",

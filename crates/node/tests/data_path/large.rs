@@ -1,7 +1,6 @@
 //! Large collections, transactions and scripts.
 
 use super::harness::{Client, Cluster, text};
-use clockwise::settings::{NonAtomicTransactions, WritesInPieces};
 use clockwise_commands::{
     collection::{Collection, Item, ValueType},
     rdb,
@@ -79,7 +78,7 @@ fn a_list_is_read_copied_and_trimmed(len: usize, element: fn(usize) -> String) {
     let [_, _, Reply::Array(values)] = backup.as_elements().unwrap() else { panic!("it has the values") };
     assert!(values[0].as_elements().unwrap()[3] == payload);
 
-    // The later commands wait for all pieces of the earlier ones.
+    // The later commands wait for the earlier ones.
     let (third, sixth) = (len / 3, len / 6);
     client.send(&[
         format!("LTRIM l {third} -{}", third + 1),
@@ -182,10 +181,7 @@ fn sets_are_combined_and_sorted(client: &mut Client) {
 #[test]
 #[ignore = "long: moves 50,000 keys and 32 MiB"]
 fn timed_the_largest_ordinary_changes_are_atomic() {
-    let cluster = Cluster::start_with(&[1, 1, 1], |settings| {
-        settings.non_atomic_transactions = NonAtomicTransactions::Refuse;
-        settings.writes_in_pieces = WritesInPieces::Refuse;
-    });
+    let cluster = Cluster::start([1, 1, 1]);
     let mut client = patient(&cluster, 0);
     let mut exec = |commands: Vec<String>| {
         for some in [vec!["MULTI".to_owned()], commands].concat().chunks(1_000) {
@@ -199,6 +195,14 @@ fn timed_the_largest_ordinary_changes_are_atomic() {
     assert!(is_range(&exec((0..84_000).map(|id| format!("RPUSH l {}", long(id))).collect()), 1..84_001));
     let taken = exec(vec!["LRANGE l 0 -1".into(), "DEL l".into()]);
     assert!(is_range(&taken.as_elements().unwrap()[0], 0..84_000));
+    let spread = |id| [format!("SET key{id} {id}"), format!("INCR key{id}")];
+    let replies = exec((0..50_000).flat_map(spread).collect());
+    assert!(replies.as_elements().unwrap()[1..].iter().step_by(2).map(text).eq((1..=50_000).map(short)));
     let keys: String = (0..50_000).map(|id| format!(" {{q}}{id}")).collect();
     assert_eq!(client.text(&format!("DEL{keys}")), "50000");
+
+    let members: String = (0..200_000).map(|id| format!(" {id} member{id}")).collect();
+    for key in ["new", "{q}done"] {
+        assert_eq!(client.text(&format!("ZADD {key}{members}")), "200000");
+    }
 }

@@ -31,7 +31,7 @@ fn wait_until_gone(client: &mut Client, id: &str) {
 
 /// A transaction whose commands each wait for the one before.
 fn transaction(first: &str) -> Vec<String> {
-    let steps = (0..8).map(|step| format!("MSET a{step} x b{step} x"));
+    let steps = (0..2).map(|step| format!("MSETNX a{step} x b{step} x"));
     [first, "MULTI"].map(str::to_owned).into_iter().chain(steps).chain(["EXEC".to_owned()]).collect()
 }
 
@@ -48,7 +48,7 @@ fn a_command_is_finished_when_its_connection_is_killed() {
         (one("RENAME copy renamed".to_owned()), "rename", 7),
         (one(format!("MSET {}", each(KEYS, |key| format!("k{key} x")))), "mset", 7 + KEYS),
         (one(format!("DEL {}", each(KEYS / 2, |key| format!("k{key}")))), "del", 7 + KEYS / 2),
-        (transaction("WATCH n0 n1"), "mset", 23 + KEYS / 2),
+        (transaction("WATCH n0 n1"), "exec", 11 + KEYS / 2),
         (one("FLUSHALL ASYNC".to_owned()), "flushall", 0),
     ];
     for (lines, name, keys) in cases {
@@ -66,19 +66,19 @@ fn a_command_is_finished_when_its_connection_is_killed() {
 #[ignore = "long: a client must leave between delayed round trips"]
 fn timed_a_transaction_is_finished_when_its_client_leaves() {
     let cluster = slow_cluster();
-    let (leaves, id) = begin(&cluster, &transaction("PING"), "mset");
+    let (leaves, id) = begin(&cluster, &transaction("PING"), "exec");
     // With unread replies, this resets the connection.
     drop(leaves);
     let mut client = cluster.servers[0].plain_client();
     wait_until_gone(&mut client, &id);
-    assert_eq!(client.text("MGET a0 b7"), "x x");
+    assert_eq!(client.text("MGET a0 b1"), "x x");
 }
 
 #[test]
 #[ignore = "long: the transaction must end within the time that a stop allows"]
 fn timed_a_transaction_is_finished_before_its_server_stops() {
     let mut cluster = slow_cluster();
-    let _open = begin(&cluster, &transaction("PING"), "mset");
+    let _open = begin(&cluster, &transaction("PING"), "exec");
     assert_eq!(cluster.servers[0].stop(), Exit::Clean);
-    assert_eq!(cluster.servers[1].plain_client().text("MGET a0 b7"), "x x");
+    assert_eq!(cluster.servers[1].plain_client().text("MGET a0 b1"), "x x");
 }

@@ -1,50 +1,43 @@
-//! Scripts, transactions and moves on several keys of a slot, and the transactions that are not atomic.
+//! Scripts, transactions and moves on several keys of a slot.
 
 use crate::harness::{Cluster, add_namespace, run, text, wait_until};
-use clockwise::settings::NonAtomicTransactions;
-use clockwise_admin::view::MetricGroup;
-use clockwise_core::local::config::Durability;
 use std::thread;
 
-fn start(setting: NonAtomicTransactions) -> Cluster {
-    Cluster::start_with(&[1, 2, 1], |settings| {
-        (settings.durability, settings.non_atomic_transactions) = (Durability::Periodic, setting);
-    })
-}
-
-fn non_atomic(cluster: &Cluster) -> u64 {
-    cluster.servers[0].handle().metrics().total(MetricGroup::Own, "non_atomic_transactions")
+fn start() -> Cluster {
+    Cluster::periodic(&[1, 2, 1])
 }
 
 #[test]
-fn moves_need_a_hash_tag_only_in_the_sharded_keyspace() {
-    let cluster = start(NonAtomicTransactions::Refuse);
-    let mut sharded = cluster.servers[0].plain_client();
-    let mut tenant = add_namespace(sharded.pipe.stream.peer_addr().unwrap(), "shop");
-    assert_eq!(run(&mut tenant, "SADD s x; RPUSH a 8 7 6 5 4 3 2"), "7");
-    let once = format!("CW.ONCE {} RPOPLPUSH a b", tenant.text("CW.TOKEN"));
-    let moves = [
-        "SMOVE s t x",
-        "LMOVE a b RIGHT LEFT",
-        "RPOPLPUSH a b",
-        "BLMOVE a b RIGHT LEFT 0",
-        "BRPOPLPUSH a b 0",
-        "EVAL return(redis.call('rpoplpush',KEYS[1],'b')) 1 a",
-        &once,
-    ];
-    for (reply, line) in (1..).zip(moves) {
-        assert!(sharded.text(line).starts_with("CROSSSLOT"), "{line}");
-        assert_eq!(tenant.text(line), reply.to_string(), "{line}");
+fn moves_need_no_hash_tag() {
+    let cluster = start();
+    let sharded = cluster.servers[0].plain_client();
+    let tenant = add_namespace(sharded.pipe.stream.peer_addr().unwrap(), "shop");
+    for (mut client, in_script) in [(sharded, "CROSSSLOT"), (tenant, "7")] {
+        assert_eq!(run(&mut client, "SADD s x; RPUSH a 7 6 5 4 3 2"), "6");
+        let moves = [
+            "SMOVE s t x",
+            "LMOVE a b RIGHT LEFT",
+            "RPOPLPUSH a b",
+            "BLMOVE a b RIGHT LEFT 0",
+            "BRPOPLPUSH a b 0",
+        ];
+        for (reply, line) in (1..).zip(moves) {
+            assert_eq!(client.text(line), reply.to_string(), "{line}");
+        }
+        assert_eq!(
+            run(&mut client, "MULTI; BRPOPLPUSH a b 0; LRANGE b 0 -1; SMEMBERS t; EXEC"),
+            "6 6 5 4 3 2 x"
+        );
+        assert!(client.text("EVAL return(redis.call('rpoplpush',KEYS[1],'b')) 1 a").starts_with(in_script));
+        let once = format!("CW.ONCE {} RPOPLPUSH b a", client.text("CW.TOKEN"));
+        let expected = if in_script == "7" { "2" } else { "ERR CW.ONCE takes" };
+        assert!([client.text(&once), client.text(&once)].iter().all(|it| it.starts_with(expected)));
     }
-    assert_eq!(
-        run(&mut tenant, "MULTI; BRPOPLPUSH a b 0; LRANGE b 0 -1; SMEMBERS t; EXEC"),
-        "8 8 7 6 5 4 3 2 x"
-    );
 }
 
 #[test]
 fn watch_on_two_keys_loses_no_transfer() {
-    let cluster = start(NonAtomicTransactions::Refuse);
+    let cluster = start();
     let mut reader = cluster.servers[0].plain_client();
     assert_eq!(run(&mut reader, "MSET {bank}a 1000 {bank}b 0"), "OK");
     thread::scope(|scope| {
@@ -75,44 +68,26 @@ fn watch_on_two_keys_loses_no_transfer() {
 }
 
 #[test]
-fn a_transaction_across_slots_is_counted() {
-    let cluster = start(NonAtomicTransactions::Allow);
-    let mut client = cluster.servers[0].plain_client();
-    for (commands, reply, count) in [
-        ("MULTI; INCR {t}a; SELECT 1; INCR {t}a; SELECT 0; MSET {t}b 1 {t}c 2; EXEC", "1 OK 1 OK OK", 0),
-        ("MULTI; INCR a; PING; EXEC", "1 PONG", 0),
-        ("MULTI; EVAL return(redis.call('incr','{t}b')) 0; RENAME {t}b {t}d; GET {t}d; EXEC", "2 OK 2", 0),
-        ("MULTI; INCR a; INCR b; EXEC", "2 1", 1),
-        ("WATCH a; MULTI; INCR a; INCR b; EXEC", "3 2", 2),
-        ("WATCH a; INCR a; MULTI; INCR a; INCR b; EXEC", "(nil)", 2),
-    ] {
-        assert_eq!((&*run(&mut client, commands), non_atomic(&cluster)), (reply, count), "{commands}");
-    }
-}
-
-#[test]
-fn the_setting_refuses_a_transaction_that_is_not_atomic() {
-    let cluster = start(NonAtomicTransactions::Refuse);
+fn a_transaction_that_cannot_be_atomic_is_refused() {
+    let cluster = start();
     let mut client = cluster.servers[0].plain_client();
     let many: String =
         (0..=clockwise_core::limits::BATCH_KEYS).map(|number| format!(" {{t}}{number} 1")).collect();
     for (commands, error) in [
-        ("MULTI; INCR a; INCR b; EXEC", "CROSSSLOT"),
-        ("WATCH a; MULTI; INCR a; INCR b; EXEC", "CROSSSLOT"),
-        ("WATCH b; MULTI; INCR a; EXEC", "CROSSSLOT"),
-        ("MULTI; MSET a 1 b 1; EXEC", "CROSSSLOT"),
-        ("MULTI; INCR a; DBSIZE; EXEC", "ERR the transaction cannot be atomic"),
-        (&format!("MULTI; MSET{many}; EXEC"), "ERR the transaction cannot be atomic"),
+        ("MULTI; INCR a; FLUSHDB; EXEC", "ERR a transaction is atomic"),
+        ("MULTI; INCR a; CW.SET b 1; EXEC", "ERR a transaction is atomic"),
+        (&format!("MULTI; MSET{many}; EXEC"), "TOOLARGE"),
+        (&format!("MULTI; INCR a; MSET{many}; EXEC"), "TOOLARGE"),
     ] {
         let reply = run(&mut client, commands);
         assert!(reply.starts_with(error), "{commands:.60}: {reply:.100}");
     }
-    assert_eq!((&*client.text("EXISTS a b {t}0"), non_atomic(&cluster)), ("0", 0));
+    assert_eq!(client.text("EXISTS a b {t}0"), "0");
 }
 
 #[test]
 fn scripts_stay_in_one_slot_on_both_ports() {
-    let cluster = start(NonAtomicTransactions::Allow);
+    let cluster = start();
     for (mut client, tag) in
         [(cluster.servers[0].client(), "{x}"), (cluster.servers[1].plain_client(), "{y}")]
     {
@@ -128,7 +103,7 @@ fn scripts_stay_in_one_slot_on_both_ports() {
 
 #[test]
 fn a_change_of_several_keys_keeps_its_place_in_a_pipeline() {
-    let cluster = start(NonAtomicTransactions::Allow);
+    let cluster = start();
     let mut client = cluster.servers[0].plain_client();
     for round in 0..30 {
         for commands in [
@@ -147,7 +122,7 @@ fn a_change_of_several_keys_keeps_its_place_in_a_pipeline() {
 
 #[test]
 fn a_blocking_move_wakes_the_client_that_waits_for_its_destination() {
-    let cluster = start(NonAtomicTransactions::Allow);
+    let cluster = start();
     let [mut mover, mut taker, mut pusher] = [0, 1, 2].map(|server| cluster.servers[server].plain_client());
     taker.send(&["BLPOP {q}active 0".to_owned()]);
     mover.send(&["BLMOVE {q}waiting {q}active LEFT RIGHT 0".to_owned()]);
@@ -162,7 +137,7 @@ fn a_blocking_move_wakes_the_client_that_waits_for_its_destination() {
 
 #[test]
 fn a_client_that_waits_for_two_keys_of_a_transaction_is_served_from_the_first() {
-    let cluster = start(NonAtomicTransactions::Allow);
+    let cluster = start();
     let [mut taker, mut pusher] = [0, 0].map(|server| cluster.servers[server].plain_client());
     // A pop that a starting cluster refuses leaves no note at the proposer, so only a later probe would find its key.
     wait_until("all serve", || cluster.servers.iter().all(|server| server.handle().status().quorum));

@@ -78,6 +78,7 @@ mod supervised;
 mod surroundings;
 mod tenants;
 mod tls;
+mod transactions;
 mod transfer;
 mod ttl;
 mod tutorial;

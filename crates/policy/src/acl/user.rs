@@ -233,8 +233,10 @@ impl User {
         }
         match spec.name {
             // These commands list names. Their categories must not give them to a user from whom `SCAN` was taken.
-            "cw.list" | "cw.keys|hot" | "cw.keys|largest" | "cw.keys|local" | "cw.keys|search"
-            | "cw.keys|siblings" => find(b"scan").map_or(Ok(()), |scan| self.check_command(scan)),
+            "cw.list" | "cw.keys|hot" | "cw.keys|largest" | "cw.keys|local" | "cw.keys|locked"
+            | "cw.keys|search" | "cw.keys|siblings" => {
+                find(b"scan").map_or(Ok(()), |scan| self.check_command(scan))
+            }
             // These commands show the keys of all databases, with their values or hashes of them.
             "cw.snapshot" | "cw.verify" if !self.may_read_all_keys() => {
                 Err(Denial::Key(Bytes::from_static(b"*")))

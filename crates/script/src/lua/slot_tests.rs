@@ -151,14 +151,15 @@ fn scripts_and_commands_of_a_transaction_share_a_large_list() {
 }
 
 #[test]
-fn a_transaction_is_divided_if_its_scripts_take_too_long_only_together() {
+fn a_transaction_is_too_large_if_its_scripts_take_too_long_only_together() {
     let run_all = |text: &str| {
         let all = vec![Change::Eval(script(text, &["{t}a"], Database::ZERO)); 5_000];
         changed(&"{t}a".into(), &Change::Transaction(all), &values()).1
     };
     let short = run_all("redis.call('incr', KEYS[1]) for i = 1, 1e5 do end");
-    assert!(ChangeResult::is_too_large(&short.reply) && short.effect == Effect::None);
-    assert!(!ChangeResult::is_too_large(&run_all("while true do end").reply));
+    let is_too_large = |reply| matches!(ChangeResult::decode(reply).unwrap().into_reply(), Reply::Error(text) if text.starts_with(b"TOOLARGE"));
+    assert!(is_too_large(&short.reply) && short.effect == Effect::None);
+    assert!(!is_too_large(&run_all("while true do end").reply));
 }
 
 #[test]

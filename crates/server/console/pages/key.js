@@ -14,7 +14,7 @@ import { formatChoice, formatted } from "../parts/json.js";
 import { badge } from "../parts/state.js";
 import { pagedView } from "./elements.js";
 
-/** @import { KeyCopy, KeyDetail, StringPreview } from "../api" */
+/** @import { KeyCopy, KeyDetail, KeyLock, StringPreview } from "../api" */
 
 const VALUE_BYTES = 65536;
 const PAGE = 50;
@@ -47,10 +47,12 @@ function view(key, namespace) {
         ["Size", bytes(values.reduce((sum, value) => sum + value.bytes, 0))],
       ]),
       key.read_error && notice("bad", "The read has failed, so these values may be old. ", message(key.read_error)),
+      key.lock && lockNotice(key.lock),
       values.length > 1 &&
         notice("warn", "These values were written concurrently. Merge them, and write the result with the key's context."),
       values.length === 0
-        ? empty("search", "No value", key.tombstone ? "The key was deleted." : "The key was never written, or has expired.")
+        ? !key.lock &&
+            empty("search", "No value", key.tombstone ? "The key was deleted." : "The key was never written, or has expired.")
         : h(
             "div.values",
             values.map((value) => valueView(value, key, namespace)),
@@ -61,10 +63,17 @@ function view(key, namespace) {
   ];
 }
 
+/** @param {KeyLock} lock */
+function lockNotice({ transaction, age_ms, primary_slot, primary_owners }) {
+  const began = `, which began ${duration(age_ms)} ago, has locked the key. `;
+  const needs = `It needs a majority of ${primary_owners.join(" ")}, the owners of slot ${primary_slot}.`;
+  return notice("warn", "Transaction ", h("code", transaction), began, needs);
+}
+
 /** @param {KeyDetail["values"][number]} value @param {KeyDetail} key @param {string} [namespace] */
-function valueView(value, { values, base64, db }, namespace) {
+function valueView(value, { values, base64, db, lock }, namespace) {
   const hasSiblings = values.length > 1;
-  const title = hasSiblings ? `Sibling ${values.indexOf(value) + 1}` : "Value";
+  const title = hasSiblings ? `Sibling ${values.indexOf(value) + 1}` : lock ? "Value before the lock" : "Value";
   const mark = value.type === "string" ? "GET returns this" : "Commands use this";
   return h(
     "article",
@@ -72,7 +81,7 @@ function valueView(value, { values, base64, db }, namespace) {
     h("header", h("h3", title), hasSiblings && value.returned_by_get && badge("plain", mark)),
     value.type === "string"
       ? stringView(value)
-      : value.returned_by_get && (value.cut || value.length > PAGE || value.type === "stream")
+      : !lock && value.returned_by_get && (value.cut || value.length > PAGE || value.type === "stream")
         ? pagedView(value, { key: fromBase64(base64), db, namespace })
         : collectionView(value),
     facts([

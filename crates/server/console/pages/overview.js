@@ -5,7 +5,7 @@ import { about, bytes, count, counted, duration, latency, sentence, time } from 
 import { isOutdated, live } from "../lib/live.js";
 import { linkTo } from "../lib/route.js";
 import { visible } from "../lib/text.js";
-import { card, facts, message, name, notice, table, when } from "../parts/blocks.js";
+import { card, facts, message, notice, when } from "../parts/blocks.js";
 import { chart } from "../parts/chart.js";
 import { action, command, commands, connection, shellLine } from "../parts/command.js";
 import { icon } from "../parts/icons.js";
@@ -13,7 +13,7 @@ import { badge, capitalised, marked, serverLink, toneOf } from "../parts/state.j
 import { changeCard } from "../ring/change.js";
 import { healthLegend, liveRing, picture } from "../ring/picture.js";
 
-/** @import { Cluster, Events, Finding, Weakening, WhoAmI } from "../api" */
+/** @import { Cluster, Events, Finding, WhoAmI } from "../api" */
 /** @import { Child } from "../lib/dom.js" */
 /** @import { Tone } from "../parts/state.js" */
 
@@ -57,7 +57,6 @@ export function overviewPage(me) {
         ),
       ),
       h("div.charts", charts(cluster)),
-      cluster.weakenings.length > 0 && card("Weaker than Redis", null, cluster.weakenings.map(weakening)),
       card("Recent events", null, when(history, events)),
     ];
   });
@@ -143,23 +142,6 @@ function charts(cluster) {
     chart("Requests per second", cluster, [reads, { label: "writes", tone: "second", value: ({ writes }) => writes }], about),
     chart("Latency", cluster, [{ label: "p99", tone: "first", value: ({ p99_us }) => p99_us }], latency),
     chart("Errors per second", cluster, [{ label: "errors", tone: "bad", value: ({ errors }) => errors }], about),
-  ];
-}
-
-/** @param {Weakening} weakening */
-function weakening({ message: text, remedy, count: times, clients }) {
-  return [
-    notice("warn", h("p", h("strong", message(`${capitalised(text)}: ${count(times)}`))), h("p", message(remedy))),
-    clients.length > 0 &&
-      table(clients, (client) => clients.indexOf(client), [
-        ["Client", (client) => client.address],
-        ["Name", (client) => name(client.name)],
-        ["Library", (client) => name(client.library)],
-        ["User", (client) => name(client.user)],
-        ["Server", (client) => serverLink(client.server)],
-        ["Command", (client) => client.command],
-        ["Last seen", (client) => `${duration(client.age_ms)} ago`],
-      ]),
   ];
 }
 

@@ -1,22 +1,10 @@
-//! Drives a runner outside of a Redis connection: for HTTP, and to finish a `RENAME` whose server has stopped.
+//! Drives a runner outside of a Redis connection: for HTTP, and for the purge of a namespace.
 
-use crate::{
-    limits::TICK_MS,
-    state::Shared,
-    state::queues::{ExternalRequest, ShardMessage},
-    system::clock::wall_ms,
-};
-use bytes::Bytes;
-use clockwise_commands::{
-    Answer, ChangeResult, Dispatch, Ending, Environment, Failure, RunState, RunThread, Runner,
-};
+use crate::{limits::TICK_MS, state::Shared, system::clock::wall_ms};
+use clockwise_commands::{Dispatch, Ending, Failure, RunState, RunThread, Runner};
 use clockwise_core::protocol::request::{Outcome, Rejected, Request};
-use clockwise_wire::resp::Reply;
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 use tokio::sync::oneshot;
-
-/// The most renames that a server finishes at the same time. `core` reports the others again.
-const RECOVERIES: usize = 64;
 
 /// Runs a command that names its keys, one request after another. Without `shared` and its workers, slow steps run on this thread.
 pub(crate) async fn run_to_end<F: Future<Output = Outcome>>(
@@ -56,31 +44,4 @@ pub(super) async fn dispatch_to_end<F: Future<Output = Outcome>>(
             }
         }
     }
-}
-
-/// Finishes the `RENAME` of an intent, unless this server is doing so already.
-pub(crate) async fn finish_rename(shared: Arc<Shared>, shard: u16, intent: Bytes) {
-    let recoveries = || shared.admin.rename_recoveries.lock();
-    let Ok(seed) = getrandom::u64() else { return };
-    if recoveries().len() >= RECOVERIES || !recoveries().insert(intent.clone()) {
-        return;
-    }
-    let env =
-        Environment { timeout_ms: shared.run_time.requests().timeout_ms, ..Environment::with_defaults(seed) };
-    let request = |request| {
-        let (reply, outcome) = oneshot::channel();
-        let external = ExternalRequest { request, deadline_ms: None, reply, held: None };
-        shared.mailboxes[usize::from(shard)].post(ShardMessage::External(Box::new(external)));
-        async { outcome.await.unwrap_or(Outcome::Unknown { required: 1, acked: 0 }) }
-    };
-    match run_to_end(Runner::of_unfinished_rename(intent.clone(), env), Some(&shared), request).await {
-        Ok(Answer::Result(ChangeResult::Reply(Reply::Integer(moved)))) => {
-            tracing::info!(is_moved = moved == 1, "an interrupted RENAME is finished")
-        }
-        Err(failure @ Failure::InPart(_)) => {
-            tracing::warn!(why = ?failure.text(), "an interrupted RENAME could not store its value")
-        }
-        _ => {}
-    }
-    recoveries().remove(&intent);
 }

@@ -72,12 +72,8 @@ impl Driver {
                     self.shared.policy.on_peer(from, Some(message));
                     continue;
                 }
-                Action::FinishRename(intent) => {
-                    tokio::task::spawn_local(crate::background::runs::finish_rename(
-                        self.shared.clone(),
-                        self.id,
-                        intent,
-                    ));
+                Action::Run(duty) => {
+                    self.begin_duty(duty);
                     continue;
                 }
                 Action::Wake(key) => {
@@ -107,6 +103,7 @@ impl Driver {
                 self.shared.lifecycle.fail("too many durable steps wait for the data folder".to_owned());
             }
         }
+        self.run_duties();
         for event in std::mem::take(&mut self.outbox.events) {
             self.metrics.event(event);
             if let Event::TransferMismatch { slot, peer } = event {

@@ -45,6 +45,8 @@ pub(crate) enum Requester {
     Eviction(std::sync::mpsc::Sender<Outcome>),
     /// The purge of a removed namespace.
     Purge(oneshot::Sender<Outcome>),
+    /// A duty, and which of its requests.
+    Duty(u64, u32),
 }
 
 /// What is kept of an [`ExternalRequest`](crate::state::queues::ExternalRequest) until its outcome is known.

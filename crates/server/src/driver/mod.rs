@@ -8,6 +8,7 @@ mod admission;
 mod arena;
 mod buses;
 mod client_messages;
+mod duties;
 mod effects;
 mod engine;
 mod eviction;
@@ -102,6 +103,7 @@ pub(crate) struct Driver {
     report_pages: key_reports::ReportPages,
     buses: buses::Buses,
     calls: messenger::OpenCalls,
+    duties: duties::Duties,
 }
 
 impl Driver {
@@ -130,6 +132,7 @@ impl Driver {
             report_pages: Default::default(),
             buses: buses::Buses::new(&shared),
             calls: Default::default(),
+            duties: duties::Duties::new(),
             shared,
         }
     }
@@ -183,6 +186,7 @@ impl Driver {
         let core_rests = self.core.as_ref().is_some_and(|core| core.rests(self.reading.now));
         core_rests
             && self.buses.rests()
+            && self.duties.is_empty()
             && self.in_flight.len() == 0
             && !self.admission.has_waiters()
             && !self.stopping
@@ -212,6 +216,8 @@ impl Driver {
         }
         self.buses.on_tick(&self.shared, self.stopping, self.reading.now.mono_ms);
         self.poll_buses();
+        self.duties.on_tick();
+        self.run_duties();
     }
 
     /// Accepts nothing new from now on. Requests in flight may end.

@@ -206,6 +206,7 @@ impl Driver {
                     .update(&self.shared.mailboxes, |list| list.end_probe(*probe, &outcome)),
                 Some(Requester::Policy) => self.shared.policy.send(PolicyEvent::Outcome(Box::new(outcome))),
                 Some(Requester::Purge(reply)) => drop(reply.send(outcome)),
+                Some(Requester::Duty(duty, number)) => self.duties.on_outcome(duty, number, outcome),
                 Some(Requester::Eviction(reply)) => drop(reply.send(outcome)),
                 None => {}
             }

@@ -40,7 +40,10 @@ pub(super) fn routes() -> Router<Arc<dyn Served>> {
         .route("/v1/openapi.json", get(openapi))
         .route("/v1/whoami", get(who_am_i))
         .route("/v1/session", get(session))
-        .route("/v1/cluster", get(|served, head| surveyed(served, head, STATUS, cluster::cluster)))
+        .route(
+            "/v1/cluster",
+            get(|served, head| surveyed(served, head, STATUS, |snapshot, _| cluster::cluster(snapshot))),
+        )
         .route(
             "/v1/servers",
             get(|served, head| surveyed(served, head, STATUS, |it, _| cluster::servers(it))),

@@ -1,10 +1,14 @@
 //! What clients see of a version: value, clock, time, remaining time to live. Redis and HTTP write the same fields.
 
 use crate::reports::collection_view::{CollectionSummary, is_shown};
+use clockwise_admin::view::LockView;
 use clockwise_commands::collection::{Collection, Root, ValueType, segments};
 use clockwise_core::{
     base::ids::Actor,
-    changes::change::Entry,
+    changes::{
+        change::Entry,
+        transaction::{AttemptId, Lock},
+    },
     placement::layout::Layout,
     records::version::{Kind, Record, Value, Version, print_clock},
 };
@@ -68,9 +72,28 @@ pub(crate) fn kind_name(kind: Kind) -> &'static str {
     }
 }
 
-/// `None`: the value was a collection, and its bytes were freed.
-pub(crate) fn type_of(version: &Version) -> Option<ValueType> {
-    if version.typed { version.entry().map(|entry| ValueType::of(&entry)) } else { Some(ValueType::String) }
+/// What `TYPE` answers, or `lock`. `None`: the value was a collection, and its bytes were freed.
+pub(crate) fn type_name(version: &Version) -> Option<&'static str> {
+    match version.typed {
+        true if version.is_lock() => Some("lock"),
+        true => version.entry().map(|entry| ValueType::of(&entry).name()),
+        false => Some(ValueType::String.name()),
+    }
+}
+
+/// The transaction that has locked a stored record.
+pub(crate) fn lock_of(record: &Record, layout: &Layout, wall_ms: u64) -> Option<LockView> {
+    AttemptId::holding(record).map(|attempt| LockView {
+        transaction: format!("{:032x}", attempt.id),
+        age_ms: wall_ms.saturating_sub(attempt.began_ms()),
+        primary_slot: attempt.primary.number(),
+        primary_owners: layout.owners(attempt.primary).iter().map(ToString::to_string).collect(),
+    })
+}
+
+/// A stored record with the value before its lock, if it has one. Only the primary slot knows whether the new value counts.
+pub(crate) fn before_lock(record: Record) -> Record {
+    Lock::within(&record).map(|lock| lock.aborted(&record)).unwrap_or(record)
 }
 
 /// The collection, if its items are shown. `None` also for a string, and for bytes that were freed.

@@ -31,7 +31,7 @@ use crate::{
     },
     system::clock::{self, Clock},
     system::sync::Published,
-    telemetry::{health::HealthBoard, history, hot_keys, metrics::Metrics, weakenings},
+    telemetry::{health::HealthBoard, history, hot_keys, metrics::Metrics},
 };
 use clockwise_commands::Failure;
 use clockwise_core::{
@@ -74,7 +74,6 @@ pub(crate) struct Shared {
     pub(crate) workers: workers::Workers,
     pub(crate) cache_parts: CacheParts,
     pub(crate) metrics: Metrics,
-    pub(crate) weakenings: weakenings::Weakenings,
     pub(crate) control: Arc<ControlQueue>,
     pub(crate) lifecycle: Lifecycle,
     pub(crate) health: HealthBoard,
@@ -149,7 +148,6 @@ impl Shared {
             shards,
             cache_parts: CacheParts::new(cache_bytes, usize::from(shards)),
             policy: policy::PolicyCopy::new(mailboxes.clone()),
-            weakenings: weakenings::Weakenings::new(clock.clone(), metrics.shards[0].clone()),
             clock,
             mailboxes,
             gates: (0..shards).map(|_| Gate::default()).collect(),

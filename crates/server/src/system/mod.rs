@@ -4,6 +4,7 @@ pub mod arenas;
 pub(crate) mod clock;
 pub mod logging;
 pub(crate) mod process;
+pub(crate) mod random;
 pub(crate) mod sched_policy;
 pub mod signals;
 pub(crate) mod sockets;

@@ -15,14 +15,11 @@ pub(super) use traffic::error_code;
 
 use crate::system::sync::{Mutex, Published};
 use clockwise_admin::view::Numbers;
-use clockwise_commands::{Access, Metric as CommandMetric, Weakening};
+use clockwise_commands::{Access, Metric as CommandMetric};
 use clockwise_core::protocol::outbox::Event;
 use clockwise_store::{LogStats, RecoveryReport};
 use counter::{Counter, Histogram};
-use std::sync::{
-    Arc, OnceLock,
-    atomic::{AtomicU64, Ordering::Relaxed},
-};
+use std::sync::{Arc, OnceLock, atomic::AtomicU64};
 use traffic::{ServerTraffic, ShardTraffic};
 
 /// The outcomes and the total time of a command. `CommandCounts` explains the fields.
@@ -60,7 +57,7 @@ impl std::ops::Index<CommandMetric> for PerCommand {
 }
 
 /// Names of events, in the order of [`event_number`].
-const EVENTS: [&str; 16] = [
+const EVENTS: [&str; 17] = [
     "peer_suspected",
     "peer_alive",
     "peer_skewed",
@@ -77,6 +74,7 @@ const EVENTS: [&str; 16] = [
     "changes_undone",
     "straggling",
     "transfer_mismatch",
+    "lock_wait",
 ];
 
 fn event_number(event: Event) -> usize {
@@ -97,6 +95,7 @@ fn event_number(event: Event) -> usize {
         Event::ChangesUndone => 13,
         Event::Straggling { .. } => 14,
         Event::TransferMismatch { .. } => 15,
+        Event::LockWait => 16,
     }
 }
 
@@ -170,8 +169,9 @@ pub(crate) struct ShardMetrics {
     /// Pops of clients that had gone, by whether their elements were pushed back.
     pub(crate) pushed_back: Counter,
     pub(crate) not_pushed_back: Counter,
-    /// Commands with a weaker guarantee than in Redis, by kind. All threads count them at shard 0.
-    weakenings: [AtomicU64; Weakening::ALL.len()],
+    /// Transactions across slots.
+    pub(crate) transaction_commits: Counter,
+    pub(crate) transaction_retries: Counter,
     pub(crate) pubsub: PubSubMetrics,
     pub(crate) client_bytes_in: Counter,
     pub(crate) client_bytes_out: Counter,
@@ -210,15 +210,6 @@ impl ShardMetrics {
             Some(Access::Read) => self.reads.record(took_us),
             None => {}
         }
-    }
-
-    /// Returns the new count.
-    pub(super) fn count_weakening(&self, kind: Weakening) -> u64 {
-        self.weakenings[kind as usize].fetch_add(1, Relaxed) + 1
-    }
-
-    pub(super) fn weakenings(&self, kind: Weakening) -> u64 {
-        self.weakenings[kind as usize].load(Relaxed)
     }
 
     pub(crate) fn event(&self, event: Event) {

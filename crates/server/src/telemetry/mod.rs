@@ -15,7 +15,5 @@ pub(crate) mod recent;
 pub(crate) mod slow_log;
 pub(crate) mod space_events;
 pub(crate) mod usage;
-pub(crate) mod weakenings;
 
 pub(crate) use own_load::OwnLoad;
-pub(crate) use weakenings::ClientDescription;

@@ -284,7 +284,7 @@ impl<S: CallSource> Users for CallDriver<S> {
         self.source.contended()
     }
 
-    fn see_servers(&mut self, servers: &mut dyn Iterator<Item = ServerView>, _: &mut Vec<(usize, Bytes)>) {
+    fn see_servers(&mut self, servers: &mut dyn Iterator<Item = ServerView>) {
         self.servers = servers.collect();
     }
 

@@ -33,6 +33,8 @@ pub enum Ending {
 pub struct ServerView {
     /// `None`: no process serves clients.
     pub process_number: Option<u64>,
+    /// Its member.
+    pub number: clockwise_core::base::ids::MemberNumber,
     /// Its wall clock.
     pub wall_ms: u64,
 }
@@ -42,8 +44,8 @@ pub trait Users {
     /// The slots for which clients compete now. Faults aim at their owners.
     fn contended(&self) -> Vec<Slot>;
 
-    /// Precedes `wake` and `end`, for clients that also play the servers' part of a command. These take the intents of unfinished renames.
-    fn see_servers(&mut self, _: &mut dyn Iterator<Item = ServerView>, _intents: &mut Vec<(usize, Bytes)>) {}
+    /// Precedes `wake` and `end`, for clients that also play the servers' part of a command.
+    fn see_servers(&mut self, _: &mut dyn Iterator<Item = ServerView>) {}
 
     /// Tells such clients the keys for their last reads.
     fn see_keys(&mut self, _: BTreeSet<Bytes>) {}

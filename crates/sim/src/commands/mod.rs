@@ -33,7 +33,7 @@ use clockwise_wire::resp::Reply;
 use fastrand::Rng;
 use history::{CLOSED, SentCommand, TrialHistory};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use trials::{Composer, ISOLATED, SERIALIZABLE, Trial};
+use trials::{ACROSS_SLOTS, Composer, ISOLATED, SERIALIZABLE, Trial};
 
 /// The ticket whose timeout is the tick of all connections.
 const TICK: u64 = FIRST_TICKET;
@@ -44,7 +44,6 @@ const TICK_US: u64 = 10_000;
 enum Errand {
     Visit { client: usize, trial: usize, visit: usize },
     LastRead { client: usize, trial: usize, key: String },
-    Recovery { intent: Bytes },
 }
 
 #[derive(Debug)]
@@ -71,8 +70,6 @@ pub struct CommandClients {
     /// The trials that get visits.
     current: Vec<usize>,
     servers: Vec<ServerView>,
-    /// The intents that servers begin to finish with the next tick.
-    intents: Vec<(usize, Bytes)>,
     /// By server.
     ids: BTreeMap<usize, clockwise_commands::ConnectionIds>,
     connections: BTreeMap<u64, OpenConnection>,
@@ -109,7 +106,6 @@ impl CommandClients {
             rng,
             current,
             servers: Vec::new(),
-            intents: Vec::new(),
             ids: BTreeMap::new(),
             connections: BTreeMap::new(),
             requests: BTreeMap::new(),
@@ -154,16 +150,17 @@ impl CommandClients {
         let mut env = Environment {
             read: self.plan.level,
             write: self.plan.level,
+            server: self.servers[server].number,
             bug: self.plan.bug,
             ..Environment::with_defaults(self.rng.u64(..))
         };
-        if let Errand::Visit { trial, .. } | Errand::LastRead { trial, .. } = errand {
-            env = env.within(Database::ZERO.within(self.keyspaces[trial % self.keyspaces.len()]));
-        }
+        let (Errand::Visit { trial, .. } | Errand::LastRead { trial, .. }) = errand;
+        env = env.within(Database::ZERO.within(self.keyspaces[trial % self.keyspaces.len()]));
+        let kind = self.trials[trial].0;
         env.accepts_lease = env.is_namespaced() && !self.plan.freezes_clocks;
         let has_stand_ins = self.servers.len() > env.replicas && self.health != Health::Healthy;
         match errand {
-            Errand::Visit { trial, .. } if has_stand_ins && self.trials[trial].0.needs_owners => {
+            Errand::Visit { .. } if has_stand_ins && kind.needs_owners || kind.name == ACROSS_SLOTS.name => {
                 (env.read, env.write) = (Level::MAJORITY, Level::MAJORITY)
             }
             Errand::LastRead { .. } => env.read = Level::MAJORITY,
@@ -175,9 +172,6 @@ impl CommandClients {
         }
         let mut connection = SimConnection::new(env);
         connection.number = self.ids.entry(server).or_default().next(|| env.seed.into());
-        if let Errand::Recovery { intent } = &errand {
-            connection.finish_rename(intent.clone());
-        }
         let process_number = self.servers[server].process_number;
         self.number += 1;
         let open =
@@ -217,7 +211,6 @@ impl CommandClients {
                 queue.after(self.rng.u64(1..=self.plan.think_us), Event::Wake { client })
             }
             Errand::LastRead { client, .. } => queue.after(1_000, Event::Wake { client }),
-            Errand::Recovery { .. } => {}
         }
     }
 
@@ -248,19 +241,12 @@ impl CommandClients {
             Errand::LastRead { trial, key, .. } => {
                 self.unread.get_or_insert_default().push((*trial, key.clone()))
             }
-            Errand::Recovery { .. } => {}
         }
     }
 
     fn tick(&mut self, queue: &mut Queue) {
         self.is_ticking = true;
         queue.after(TICK_US, Event::Timeout { client: usize::MAX, operation: TICK });
-        for (server, intent) in std::mem::take(&mut self.intents) {
-            let errand = Errand::Recovery { intent };
-            if !self.connections.values().any(|open| open.server == server && open.errand == errand) {
-                self.connect(server, errand, queue);
-            }
-        }
         for open in self.connections.values_mut() {
             open.connection.tick();
         }
@@ -278,14 +264,9 @@ impl Users for CommandClients {
         self.keyspaces.iter().flatten().copied().map(Slot::of_namespace).collect()
     }
 
-    fn see_servers(
-        &mut self,
-        servers: &mut dyn Iterator<Item = ServerView>,
-        intents: &mut Vec<(usize, Bytes)>,
-    ) {
+    fn see_servers(&mut self, servers: &mut dyn Iterator<Item = ServerView>) {
         self.servers.clear();
         self.servers.extend(servers);
-        self.intents.append(intents);
     }
 
     fn see_keys(&mut self, keys: BTreeSet<Bytes>) {

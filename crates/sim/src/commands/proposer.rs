@@ -1,9 +1,9 @@
-//! Applies changes as a server does, with Lua, but with limits so low that short commands run in pieces.
+//! Applies changes as a server does, with Lua, but in a namespace with limits so low that short commands are refused.
 
 use bytes::Bytes;
-use clockwise_commands::{Change, ChangeResult, Exceeded, without_envelope};
+use clockwise_commands::{Change, Exceeded, without_envelope};
 use clockwise_core::{
-    changes::change::{Apply, Changed, Conditions, Effect, Target},
+    changes::change::{Apply, Changed, Conditions, Target},
     records::key::StoredKey,
 };
 use clockwise_wire::decimal::parse_i64;
@@ -37,11 +37,13 @@ pub fn unless_probed(other: Apply, change: &Bytes, target: Target<'_>, condition
 /// Applies an encoded change.
 pub fn apply(change: &Bytes, target: Target<'_>, conditions: Conditions) -> Changed {
     let contents = without_envelope(change);
-    if Change::decode(&contents).is_some_and(|change| is_too_large(&change)) {
-        return Changed::new(
-            Effect::None,
-            ChangeResult::too_large(contents, Exceeded::Items(ITEMS).text()).encode(),
-        );
+    if clockwise_core::records::key::is_namespaced(target.key)
+        && Change::decode(&contents).is_some_and(|change| is_too_large(&change))
+    {
+        // The envelope stays, so that a repeat is answered as one.
+        let refusal = Change::Error { error: Exceeded::Items(ITEMS).text().into() }.encode();
+        let change = [&change[..change.len() - contents.len()], &refusal].concat();
+        return with_lua(&change.into(), target, conditions);
     }
     with_lua(change, target, conditions)
 }

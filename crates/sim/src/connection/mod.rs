@@ -41,7 +41,7 @@ enum JobState {
 enum JobOwner {
     Command(ReplyPlace),
     Round(Vec<ReplyPlace>),
-    Waves,
+    Commit,
 }
 
 /// One connection. It takes a pipeline, and returns all its replies together.
@@ -127,12 +127,6 @@ impl SimConnection {
             call.command = Command::Modify { key, change };
         }
         self.input.push_back((call, args));
-    }
-
-    /// Starts the recovery of a `RENAME`, as if it were a command.
-    pub fn finish_rename(&mut self, intent: Bytes) {
-        let (place, env) = (self.place(None), self.environment());
-        self.run(Runner::of_unfinished_rename(intent, env), JobOwner::Command(place));
     }
 
     /// Does all that needs no outcome. Returns the requests to send, in their order.
@@ -302,12 +296,12 @@ impl SimConnection {
             return self.waiting.is_some();
         };
         match execution.next_step() {
-            ExecStep::Waves if !self.jobs.is_empty() => return false,
-            ExecStep::Waves => {
-                let runner = execution.start_waves(env).expect("running waves are a job");
-                self.run(runner, JobOwner::Waves);
+            ExecStep::Commit if !self.jobs.is_empty() => return false,
+            ExecStep::Commit => {
+                let runner = execution.start_commit(env).expect("a running commit is a job");
+                self.run(runner, JobOwner::Commit);
             }
-            ExecStep::Array(count, _) => self.arrays.push((self.replies.len(), count)),
+            ExecStep::Array(count) => self.arrays.push((self.replies.len(), count)),
             ExecStep::Command(call, args) => self.waiting = Some((call, args)),
             ExecStep::Done => self.execution = None,
         }
@@ -320,7 +314,12 @@ impl SimConnection {
             (Command::Connection(ConnectionCommand::Exec), queued) => {
                 let (calls, arguments) = queued.take().expect("clients send MULTI first").into_iter().unzip();
                 let execution = Execution::plan(calls, arguments, take(&mut self.watched), &self.env);
-                return self.execution = Some(execution.expect("the settings allow every transaction"));
+                return match execution {
+                    Ok(execution) => self.execution = Some(execution),
+                    Err(error) => {
+                        self.replies.push(Some(Reply::Error(Bytes::copy_from_slice(error.text().as_ref()))))
+                    }
+                };
             }
             (_, Some(queued)) => queued.push((call, args)),
             (Command::Reply(reply), _) => return self.replies.push(Some(reply.clone())),
@@ -342,9 +341,8 @@ impl SimConnection {
         };
         let is_delete = |(next, _): &(Call, Args)| matches!(next.command, Command::Delete { .. });
         self.lanes.note_delete_follows(self.execution.is_none() && self.input.front().is_some_and(is_delete));
-        // Waiting hand-overs would hide these bugs.
-        let is_hasty = self.env.bug.is(Bug::SlotOrderIgnored)
-            || self.env.bug.is(Bug::WavesIgnored) && self.execution.is_some();
+        // Waiting hand-overs would hide this bug.
+        let is_hasty = self.env.bug.is(Bug::SlotOrderIgnored);
         let access = match call.lane_access() {
             LaneAccess::HandOver | LaneAccess::Delete if is_hasty => LaneAccess::Change,
             access => access,
@@ -431,9 +429,9 @@ impl SimConnection {
 
     fn end(&mut self, job: usize, ending: Ending) {
         match (self.jobs.remove(&job).expect("a job ends once").1, ending) {
-            (JobOwner::Waves, ending) => {
-                let execution = self.execution.as_mut().expect("waves belong to a transaction");
-                if let Err(failure) = execution.end_waves(ending, Failure::text) {
+            (JobOwner::Commit, ending) => {
+                let execution = self.execution.as_mut().expect("a commit belongs to a transaction");
+                if let Err(failure) = execution.end_commit(ending.and_then(Answer::into_result)) {
                     self.replies.push(Some(reply_of(Err(failure))));
                 }
             }

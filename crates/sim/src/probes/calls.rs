@@ -108,6 +108,7 @@ impl Calls {
             read: to.level,
             write: to.level,
             replicas: world.record.layout().replicas(),
+            server: world.servers[to.server].number,
             bug: world.plan.bug,
             ..Environment::with_defaults(self.rng.u64(..))
         };

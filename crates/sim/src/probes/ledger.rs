@@ -1,4 +1,4 @@
-//! Writes to one slot, each with keys of its own, and what a snapshot must have of them (rule R60).
+//! Writes, each with keys of its own, and what a snapshot must have of them (rules R60 and R130).
 
 use bytes::Bytes;
 use std::{collections::BTreeMap, ops::Range};

@@ -1,4 +1,4 @@
-//! Writes to a namespace with a size limit and to the sharded keys of its slot, and reads snapshots of that slot as a backup does.
+//! Writes to a namespace with a size limit and to the sharded keys of its slot, also in transactions with a second slot, and reads snapshots of both as a backup does.
 //!
 //! A proposer that has missed writes judges by its old counters (rule R65). So the size is checked only after a repair.
 
@@ -13,11 +13,13 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_core::{
+    bug::Bug,
     limits::DEFAULT_TIMEOUT_MS,
     local::eviction::{Eviction, Quota},
     protocol::request::{Level, Need, Op, Outcome, Request, Ticket},
     records::key::{self, Namespace},
     records::{slot::Slot, storage::Storage},
+    requests::snapshot::Committed,
     requests::snapshot::{SnapshotQuery, SnapshotQuestion, SnapshotReader, SnapshotRelay, SnapshotSources},
 };
 use fastrand::Rng;
@@ -36,6 +38,9 @@ const ANSWER_US: u64 = 2_000_000;
 /// How often a step is tried in a healed cluster.
 const TRIES: usize = 5;
 
+/// The second slot, in another cell.
+const OTHER: Slot = Slot::FIRST;
+
 /// The writers and the backup.
 pub(super) struct Tenant<'a> {
     world: &'a mut World,
@@ -44,13 +49,15 @@ pub(super) struct Tenant<'a> {
     rng: Rng,
     quota: Quota,
     slot: Slot,
-    tag: String,
+    tags: [String; 2],
     /// The calls under way, each with its place in the ledger.
     open: Vec<(u64, usize)>,
     /// How many writes are still to begin.
     due: usize,
     /// The server that the backup asks, and the id of its snapshot.
     backup: (usize, u64),
+    /// The slot whose cell the backup asks about.
+    asked: Slot,
 }
 
 fn violation(checker: &'static str, what: String) -> Violation {
@@ -80,10 +87,11 @@ impl<'a> Tenant<'a> {
             rng,
             quota,
             slot,
-            tag: tag_of(slot),
+            tags: [slot, OTHER].map(tag_of),
             open: Vec::new(),
             due: 0,
             backup: (0, 0),
+            asked: slot,
         })
     }
 
@@ -160,17 +168,22 @@ impl<'a> Tenant<'a> {
         for key in Vec::from_iter(keys.filter(|key| key::is_namespaced(key))) {
             let level = Level { need: Need::All, strict: true };
             let request = Request { key, op: Op::Get, level, timeout_ms: DEFAULT_TIMEOUT_MS };
-            self.request(|ticket| ShardInput::Request(ticket, request));
+            self.request(self.slot, |ticket| ShardInput::Request(ticket, request));
         }
     }
 
     fn write(&mut self, server: usize, namespace: Option<Namespace>) {
         let number = self.ledger.writes.len();
-        let [a, b] = ["a", "b"].map(|name| format!("{}{name}{number}", self.tag));
+        let [a, b] = ["a", "b"].map(|name| format!("{}{name}{number}", self.tags[0]));
+        let c = format!("{}c{number}", self.tags[1]);
         let value = format!("{number:_<width$}", width = self.rng.usize(..100));
         let (pipeline, names, expires) = match self.rng.u8(..3) {
             0 => (format!("MULTI; SET {a} {value}; SET {b} {value}; EXEC"), vec![a, b], false),
             1 if namespace.is_some() => (format!("SET {a} {value} EX 86400"), vec![a], true),
+            1 => (format!("MULTI; SET {a} {value}; SET {c} {value}; EXEC"), vec![a, c], false),
+            2 if namespace.is_none() && self.rng.bool() => {
+                (format!("MSETNX {c} {value} {a} {value}"), vec![a, c], false)
+            }
             _ => (format!("SET {a} {value}"), vec![a], false),
         };
         let is_evictable = self.quota.eviction.gives_up(expires);
@@ -234,33 +247,66 @@ impl<'a> Tenant<'a> {
         }
     }
 
-    fn request(&mut self, input: impl FnOnce(Ticket) -> ShardInput) -> Option<Outcome> {
+    fn request(&mut self, slot: Slot, input: impl FnOnce(Ticket) -> ShardInput) -> Option<Outcome> {
         let (server, _) = self.backup;
         if self.world.servers[server].state != ProcessState::Running {
             return None;
         }
-        let ticket = self.calls.ask(self.world, server, self.slot, input);
+        let ticket = self.calls.ask(self.world, server, slot, input);
         self.wait(ANSWER_US, |it| it.calls.outcomes.contains_key(&ticket));
         self.calls.outcomes.remove(&ticket)
     }
 
     /// Takes, reads and checks a snapshot. `None`: a fault has prevented that.
-    fn snapshot(mut self: &mut Self) -> Result<Option<SlotContents>, Violation> {
+    fn snapshot(&mut self) -> Result<Option<SlotContents>, Violation> {
         let Some(server) = self.rng.choice(serving(self.world)) else { return Ok(None) };
         self.backup = (server, self.rng.u64(..));
         let began_us = self.world.queue.now_us();
-        let sources = SnapshotSources::decode(SnapshotRelay::ask(&mut self, SnapshotQuestion::Take(100)));
+        let (held, released) =
+            (self.ask_cells(SnapshotQuestion::Hold(100)), self.ask_cells(SnapshotQuestion::Release));
         let taken_us = began_us..self.world.queue.now_us();
-        let found = sources.ok().and_then(|sources| self.read(sources));
-        SnapshotRelay::ask(&mut self, SnapshotQuestion::End);
+        let found = held.zip(released).and_then(|(mut sources, released)| {
+            sources.iter_mut().zip(&released).for_each(|(sources, released)| sources.narrow_to(released));
+            self.read(sources)
+        });
+        self.ask_cells(SnapshotQuestion::End);
         if let Some(found) = &found {
             self.ledger.check(found, taken_us).map_err(|what| violation("snapshot", what))?;
         }
         Ok(found)
     }
 
-    fn read(&mut self, sources: SnapshotSources) -> Option<SlotContents> {
-        let (slots, mut found) = (vec![self.slot], SlotContents::new());
+    fn ask_cells(mut self: &mut Self, question: SnapshotQuestion) -> Option<[SnapshotSources; 2]> {
+        let [first, second] = [self.slot, OTHER].map(|slot| {
+            self.asked = slot;
+            SnapshotSources::decode(SnapshotRelay::ask(&mut self, question.clone())).ok()
+        });
+        Some([first?, second?])
+    }
+
+    fn read(&mut self, sources: [SnapshotSources; 2]) -> Option<SlotContents> {
+        let (mut committed, mut found) = (Committed::default(), SlotContents::new());
+        let cells = [self.slot, OTHER].into_iter().zip(sources);
+        for (slot, sources) in cells.clone() {
+            self.asked = slot;
+            if !self.world.plan.bug.is(Bug::BackupIgnoresRecord) {
+                committed.add(&mut SnapshotReader::new(&mut *self, sources, vec![slot], None).ok()?).ok()?;
+            }
+        }
+        for (slot, sources) in cells {
+            self.asked = slot;
+            self.read_slot(sources, &committed, &mut found)?;
+        }
+        Some(found)
+    }
+
+    fn read_slot(
+        &mut self,
+        sources: SnapshotSources,
+        committed: &Committed,
+        found: &mut SlotContents,
+    ) -> Option<()> {
+        let slots = vec![self.asked];
         let mut reader = SnapshotReader::new(self, sources, slots, None).ok()?;
         while let Some((position, listed)) = reader.next_key().ok()? {
             reader.list_values(found.len() % 8 >= 4);
@@ -270,18 +316,19 @@ impl<'a> Tenant<'a> {
                     reader.get(&[position.key()]).ok()?.pop().flatten().expect("the first key has its record")
                 }
             };
-            let entry = record.plain(reader.wall_ms()).and_then(|version| version.entry());
+            let entry =
+                committed.unlocked(record).plain(reader.wall_ms()).and_then(|version| version.entry());
             found.extend(entry.map(|entry| (position.key(), entry.bytes)));
         }
-        Some(found)
+        Some(())
     }
 }
 
 impl SnapshotRelay for &mut Tenant<'_> {
     fn ask(&mut self, question: SnapshotQuestion) -> Bytes {
-        let cell = Slot::new(self.slot.cell()).expect("a cell begins with the slot of its number");
+        let cell = Slot::new(self.asked.cell()).expect("a cell begins with the slot of its number");
         let query = SnapshotQuery { cell, id: self.backup.1, question };
-        match self.request(|ticket| ShardInput::Snapshot(ticket, query)) {
+        match self.request(cell, |ticket| ShardInput::Snapshot(ticket, query)) {
             Some(Outcome::Changed(answer)) => answer.reply,
             _ => Bytes::new(),
         }

@@ -84,6 +84,8 @@ pub enum Profile {
     CommandsSlow,
     /// Redis commands while servers join and leave: no outcome may be unknown.
     CommandsMembers,
+    /// Transactions across slots beside plain writes, under faults of servers, links and clocks, and layout changes.
+    CommandsAcross,
     /// Redis commands on any keys of two namespaces and of the sharded keyspace, and no fault.
     NamespacesHealthy,
     /// Namespaces on three servers, under faults of servers, links and clocks.
@@ -105,7 +107,7 @@ pub enum Profile {
 }
 
 /// How many seeds of each profile the tests run, from 1 on.
-pub const TESTED: [(Profile, u64); 46] = [
+pub const TESTED: [(Profile, u64); 47] = [
     (Profile::Calm, 30),
     (Profile::Network, 100),
     (Profile::Crash, 100),
@@ -143,6 +145,7 @@ pub const TESTED: [(Profile, u64); 46] = [
     (Profile::CommandsFive, 80),
     (Profile::CommandsSlow, 20),
     (Profile::CommandsMembers, 10),
+    (Profile::CommandsAcross, 60),
     (Profile::NamespacesHealthy, 200),
     (Profile::NamespacesThree, 406),
     (Profile::NamespacesFive, 140),
@@ -284,6 +287,7 @@ impl Profile {
             Profile::CommandsFive => "commands-five",
             Profile::CommandsSlow => "commands-slow",
             Profile::CommandsMembers => "commands-members",
+            Profile::CommandsAcross => "commands-across",
             Profile::NamespacesHealthy => "namespaces-healthy",
             Profile::NamespacesThree => "namespaces-three",
             Profile::NamespacesFive => "namespaces-five",

@@ -26,12 +26,16 @@ pub fn plan(base: RunPlan) -> RunPlan {
         Profile::NamespacesMoves | Profile::NamespacesCalmMoves => (7, 0),
         Profile::NamespacesLeases if rng.u8(..3) == 0 => (5, 0),
         Profile::NamespacesLeases | Profile::NamespacesFrozen => (3, 0),
-        Profile::NamespacesStorm => (rng.usize(3..=5), 0),
+        Profile::CommandsAcross | Profile::NamespacesStorm => (rng.usize(3..=5), 0),
         _ => (base.shards.len(), 0),
     };
     let has_failures = matches!(
         base.profile,
-        Profile::CommandsThree | Profile::CommandsFive | Profile::NamespacesThree | Profile::NamespacesFive
+        Profile::CommandsThree
+            | Profile::CommandsFive
+            | Profile::CommandsAcross
+            | Profile::NamespacesThree
+            | Profile::NamespacesFive
     );
     // A full table refuses requests in the middle of a command.
     let operations = if has_failures && chance(&mut rng, 300) { rng.usize(4..=8) } else { OPERATIONS };

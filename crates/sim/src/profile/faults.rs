@@ -149,7 +149,7 @@ impl Profile {
             Profile::CommandsSlow => APPS_LINKS_STAY,
             Profile::CommandsMembers | Profile::NamespacesCalmMoves => &[(FaultKind::Operators, 1)],
             Profile::AppsRestarts => &[(FaultKind::Orderly, 1)],
-            Profile::Eviction | Profile::NamespacesFive => APPS,
+            Profile::Eviction | Profile::CommandsAcross | Profile::NamespacesFive => APPS,
             Profile::Long => LONG,
             Profile::Storm | Profile::DefaultsStorm | Profile::BatchesStorm | Profile::NamespacesStorm => {
                 STORM

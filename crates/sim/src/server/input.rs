@@ -2,6 +2,7 @@
 
 use clockwise_core::{
     base::ids::MemberNumber,
+    changes::transaction::Duty,
     membership::layout_log::LayoutRecord,
     protocol::message::{LayoutMessage, Message},
     protocol::request::{ListRequest, Request, Ticket},
@@ -21,6 +22,8 @@ pub enum ShardInput {
     List(Ticket, ListRequest),
     /// A backup asks about a snapshot.
     Snapshot(Ticket, SnapshotQuery),
+    /// A duty has ended, with the replies of its group.
+    DutyDone(Duty, Vec<bytes::Bytes>),
     /// A peer's message.
     Message(MemberNumber, Message),
     /// The answer to a lookup that went to the disk.

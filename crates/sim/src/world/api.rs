@@ -1,6 +1,7 @@
 //! The API of a server as its clients see it: opens and seals contexts, turns expiries into instants on the server's
 //! clock, hides expired versions and delivers the answers.
 
+use super::duties::Duties;
 use crate::{
     apps::Applications,
     client::ClientAnswer,
@@ -106,6 +107,7 @@ impl World {
 
     /// A shard answers a request.
     pub fn reply(&mut self, server: usize, ticket: Ticket, outcome: Outcome) {
+        let Some(outcome) = Duties::reply(self, server, ticket, outcome) else { return };
         if let Err(why) = self.overload.check(ticket, &outcome, &self.servers, self.queue.now_us()) {
             self.broken = Some(format!("s{} answers {}: {why}", server + 1, ticket.0));
         }

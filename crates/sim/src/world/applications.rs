@@ -5,7 +5,7 @@ use crate::{
     client::ClientAnswer,
     event::Event,
     server::{MemberState, ProcessState},
-    world::{World, namespaces::forbidden_siblings, renames::await_renames, sweep::await_sweep},
+    world::{World, namespaces::forbidden_siblings, sweep::await_sweep, unfinished::await_transactions},
 };
 use clockwise_core::limits::AWAIT_MS;
 
@@ -36,10 +36,11 @@ impl World {
             let serves = server.state != ProcessState::Down && server.member_state == MemberState::Member;
             ServerView {
                 process_number: serves.then_some(server.process_number),
+                number: server.number,
                 wall_ms: server.clock.steady_ms(self.queue.now_us()),
             }
         });
-        apps.see_servers(&mut servers, &mut self.unfinished_renames);
+        apps.see_servers(&mut servers);
     }
 
     /// An application sends its next commands. After the healing it sends only the last reads.
@@ -77,7 +78,7 @@ impl World {
         self.await_layout();
         self.drain_hints();
         if self.plan.profile.has_commands() {
-            await_renames(self);
+            await_transactions(self);
         }
         let Some(apps) = &mut self.apps else { return };
         apps.begin_last_reads(&mut self.queue);

@@ -1,5 +1,6 @@
 //! Carries out the effects of servers: syncs logs, runs jobs, sends and receives frames.
 
+use super::duties::Duties;
 use crate::{
     event::Event,
     network::{Frame, Sent},
@@ -168,7 +169,7 @@ impl World {
             Action::LayoutLog(from, message) => self.layout_message(server, from, message),
             Action::PeerHasNewer(from) => self.peer_has_newer(server, from),
             Action::DelayBatch | Action::Policy(..) | Action::PubSub(..) | Action::Publish(..) => {}
-            Action::FinishRename(intent) => self.unfinished_renames.push((server, intent)),
+            Action::Run(duty) => Duties::begin(self, server, duty),
             Action::LongSteps(slot) => {
                 let lasts_us = self.servers[server].clock.true_span_us(RESERVATION_MS * 1_000);
                 self.large_change_until_us = self.large_change_until_us.max(self.queue.now_us() + lasts_us);

@@ -74,29 +74,26 @@ impl Partition {
 }
 
 #[test]
-fn plain_commands_need_no_majority_in_a_pipeline_or_a_transaction_across_slots() {
+fn plain_commands_need_no_majority_in_a_pipeline_but_in_a_transaction() {
     let mut cluster = Partition::new();
     let mut send = |pipeline| cluster.send(cluster.stand_in, pipeline);
-    assert_eq!(send("MULTI, SET {t}a 1, SET other 2, SET {t}b 3, GET {t}a, EXEC"), "OK, OK, OK, 1");
     assert_eq!(send("SET {t}a 4, SET {t}b 5, INCR {t}n, GET {t}b, SET {t}c 6"), "OK, OK, TRYAGAIN, 5, OK");
-    assert_eq!(send("MULTI, SET {t}a 7, INCR {t}n, SET other 8, EXEC"), "TRYAGAIN, TRYAGAIN, OK");
+    assert_eq!(send("MULTI, SET {t}a 7, SET other 8, EXEC"), "TRYAGAIN, TRYAGAIN");
     cluster.heal();
-    assert_eq!(cluster.send(cluster.owner, "MGET {t}a {t}b {t}c {t}n other"), "4 5 6 8");
+    assert_eq!(cluster.send(cluster.owner, "MGET {t}a {t}b {t}c {t}n other"), "4 5 6");
 }
 
 #[test]
 fn a_write_that_shares_a_round_ranks_among_plain_writes_by_its_time() {
     let writes = "SET {t}a shared, DEL {t}b, SET {t}c shared, DEL {t}d, SET {t}e same, DEL {t}f";
-    for pipeline in [format!("INCR {{t}}n, {writes}"), format!("MULTI, {writes}, GET other, EXEC")] {
-        let mut cluster = Partition::new();
-        assert_eq!(cluster.send(cluster.owner, "MSET {t}d first {t}e same {t}f first"), "OK");
-        assert_eq!(cluster.send(cluster.stand_in, "MSET {t}a early {t}b early {t}e early {t}f early"), "OK");
-        assert!(cluster.send(cluster.owner, &pipeline).contains("OK, 0, OK, 1, OK, 1"));
-        assert_eq!(cluster.plain_writes, 0, "all writes share a change");
-        assert_eq!(cluster.send(cluster.stand_in, "MSET {t}c late {t}d late"), "OK");
-        cluster.heal();
-        let values =
-            cluster.send(cluster.owner, "GET {t}a, GET {t}b, GET {t}c, GET {t}d, GET {t}e, GET {t}f");
-        assert_eq!(values, "shared, , late, late, same, ", "{pipeline}");
-    }
+    let pipeline = format!("INCR {{t}}n, {writes}");
+    let mut cluster = Partition::new();
+    assert_eq!(cluster.send(cluster.owner, "MSET {t}d first {t}e same {t}f first"), "OK");
+    assert_eq!(cluster.send(cluster.stand_in, "MSET {t}a early {t}b early {t}e early {t}f early"), "OK");
+    assert!(cluster.send(cluster.owner, &pipeline).contains("OK, 0, OK, 1, OK, 1"));
+    assert_eq!(cluster.plain_writes, 0, "all writes share a change");
+    assert_eq!(cluster.send(cluster.stand_in, "MSET {t}c late {t}d late"), "OK");
+    cluster.heal();
+    let values = cluster.send(cluster.owner, "GET {t}a, GET {t}b, GET {t}c, GET {t}d, GET {t}e, GET {t}f");
+    assert_eq!(values, "shared, , late, late, same, ", "{pipeline}");
 }

@@ -364,7 +364,13 @@ fn a_result_that_is_too_long_to_store_survives_a_stall_of_the_proposer() {
     let client = scene.connect(server, "GETDEL job", false);
     scene.run(800);
     scene.lab.heal(proposer, server, cut);
-    assert!(scene.reply_of(client) == Reply::Bulk(value.into()) && scene.repeats > 0);
+    let reply = scene.reply_of(client);
+    assert!(
+        reply == Reply::Bulk(value.into()) && scene.repeats > 0,
+        "{:.200}, {}",
+        format!("{reply:?}"),
+        scene.repeats
+    );
 }
 
 #[test]

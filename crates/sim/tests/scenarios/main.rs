@@ -19,6 +19,7 @@ mod gc;
 mod growth;
 mod hints;
 mod levels;
+mod locks;
 mod membership;
 mod messages;
 mod names;

@@ -7,7 +7,6 @@ use super::{
     hints,
     listing::Listing,
     moment::take_together,
-    parked::{CellSnapshots, parked_entries},
     relay::SnapshotSession,
     window::{WindowEnd, WindowReader, lost},
 };
@@ -15,17 +14,20 @@ use crate::{
     Cluster, Key, ReplyError, Result,
     cluster::AVOID_FAILED,
     entry::{CELL_SLOTS, Namespace, rank_of},
+    err,
     retry::{Retry, Setback},
 };
 use clockwise_core::{
     limits::{CELLS, SNAPSHOT_WAIT_MS},
     records::slot::Slot,
+    requests::snapshot::Committed,
     requests::snapshot::{Position, SnapshotReader},
 };
 use clockwise_wire::glob::Pattern;
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     ops::Range,
+    sync::Arc,
     time::Duration,
 };
 
@@ -75,9 +77,9 @@ pub(super) struct CellScan {
     /// The snapshot, and the server that took it.
     snapshot: Option<(WindowReader, String)>,
     /// The unread snapshots among those that were taken together.
-    joint: CellSnapshots,
-    /// Values that were being renamed then, as far as they are not returned yet.
-    parked: BTreeMap<Key, ReadEntry>,
+    joint: BTreeMap<u16, (SnapshotReader<SnapshotSession>, String)>,
+    /// The transactions that had committed then, and still had locks.
+    committed: Option<Arc<Committed>>,
     /// The reason for the warning that a separate snapshot deserves. `None`: no warning is due.
     why_separate: Option<String>,
     by_key: Option<KeyByKey>,
@@ -106,8 +108,8 @@ impl CellScan {
             next_rank,
             after,
             snapshot,
-            joint: CellSnapshots::new(),
-            parked: BTreeMap::new(),
+            joint: BTreeMap::new(),
+            committed: None,
             why_separate: None,
             by_key,
             ready,
@@ -123,10 +125,10 @@ impl CellScan {
     }
 
     /// If this fails, each cell gets a snapshot of its own.
-    fn take_joint_snapshots(&mut self, baseline: &mut dyn Baseline) -> Result<()> {
+    fn take_joint_snapshots(&mut self) -> Result<()> {
         for attempt in 1..=JOINT_ATTEMPTS {
             let wait_ms = (FIRST_WAIT_MS << (attempt - 1)).min(SNAPSHOT_WAIT_MS);
-            match self.try_joint_snapshots(wait_ms, attempt < ATTEMPTS, baseline) {
+            match self.try_joint_snapshots(wait_ms, attempt < ATTEMPTS) {
                 Ok(true) => {
                     self.why_separate = Some("a snapshot was lost".to_owned());
                     break;
@@ -152,52 +154,32 @@ impl CellScan {
     }
 
     /// False: all members are wanted, and one is lacking.
-    fn try_joint_snapshots(
-        &mut self,
-        wait_ms: u64,
-        wants_all: bool,
-        baseline: &mut dyn Baseline,
-    ) -> Result<bool, Setback> {
+    fn try_joint_snapshots(&mut self, wait_ms: u64, wants_all: bool) -> Result<bool, Setback> {
         let cells = Vec::from_iter((0..CELLS).filter_map(Slot::new));
         let taken = take_together(&self.cluster.outside(), &self.options.progress, &cells, wait_ms)?;
         if wants_all && taken.iter().any(|(_, sources, _)| sources.lacks_member) {
             return Ok(false);
         }
-        let mut joint = CellSnapshots::new();
+        let (mut joint, mut committed) = (BTreeMap::new(), Committed::default());
         for (cell, (session, sources, server)) in (0..CELLS).zip(taken) {
             let mut snapshot = SnapshotReader::new(session, sources, Slot::of_cell(cell).collect(), None)
                 .map_err(|why| Setback::at(&server, lost(why)))?;
             if self.needs_all_owners {
                 snapshot.join_all_owners();
             }
-            joint.insert(cell, (WindowReader::new(snapshot, self.options.clone()), server));
+            if !committed.add(&mut snapshot).map_err(|why| Setback::at(&server, lost(why)))? {
+                return Err(err!(Unavailable, "a RENAME of an older release is not finished yet").into());
+            }
+            joint.insert(cell, (snapshot, server));
         }
-        self.parked = parked_entries(&mut joint, baseline)?;
-        let pattern = self.options.pattern.clone().map(Pattern::new);
-        self.parked.retain(|key, _| {
-            self.wanted.has(key) && pattern.as_ref().is_none_or(|it| it.matches(key.name()))
-        });
-        self.joint = joint;
+        (self.joint, self.committed) = (joint, Some(Arc::new(committed)));
         Ok(true)
     }
 
-    /// The next of the entries that are ready or parked.
-    fn pop_entry(&mut self) -> Option<ReadEntry> {
-        let next = self.ready.front().map(|(entry, _)| &entry.key);
-        let Some(parked) = self.parked.first_entry().filter(|it| next.is_none_or(|next| it.key() <= next))
-        else {
-            return self.ready.pop_front();
-        };
-        if next != Some(parked.key()) {
-            self.options.progress.add(1, parked.get().0.bytes() as u64);
-            return Some(parked.remove());
-        }
-        self.ready.pop_front().and(Some(parked.remove()))
-    }
-
     fn take_snapshot(&mut self) -> Result<(WindowReader, String), Setback> {
-        if let Some(joint) = self.joint.remove(&(self.next_rank / CELL_SLOTS)) {
-            return Ok(joint);
+        let window = |snapshot| WindowReader::new(snapshot, self.options.clone(), self.committed.clone());
+        if let Some((snapshot, server)) = self.joint.remove(&(self.next_rank / CELL_SLOTS)) {
+            return Ok((window(snapshot), server));
         }
         let cell = Slot::new(self.next_rank / CELL_SLOTS).expect("a cell has the number of its first slot");
         let take =
@@ -227,10 +209,10 @@ impl CellScan {
         if let Some(why) = self.why_separate.take() {
             self.options.progress.note_failure();
             self.options.progress.warn_of_gap(format!(
-                "not all slots are read as of the same time: {why}. This can miss a value that is renamed across slots meanwhile"
+                "not all slots are read as of the same time: {why}. A transaction across slots may be there in part"
             ));
         }
-        Ok((WindowReader::new(snapshot, self.options.clone()), server))
+        Ok((window(snapshot), server))
     }
 
     fn read_window(&mut self, baseline: &mut dyn Baseline) -> Result<(), Setback> {
@@ -310,7 +292,7 @@ impl EntrySource for CellScan {
         if !std::mem::replace(&mut self.has_begun, true) && self.cluster.namespace().is_none() {
             self.needs_all_owners = hints::await_delivery(&self.cluster, &self.options.progress);
             if self.all == ALL && !self.cluster.is_confined() {
-                self.take_joint_snapshots(baseline)?;
+                self.take_joint_snapshots()?;
             }
         }
         while self.ready.is_empty() {
@@ -337,7 +319,7 @@ impl EntrySource for CellScan {
                 }
             }
         }
-        Ok(self.pop_entry().inspect(|(entry, _)| {
+        Ok(self.ready.pop_front().inspect(|(entry, _)| {
             let (key, progress) = (&entry.key, &self.options.progress);
             if entry.excess_siblings() > 0 {
                 progress.warn(format!(

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `hints` | the wait for hinted hand-off |
 //! | `cells`, `window`, `relay` | reading from snapshots |
-//! | `moment`, `parked` | one moment for all cells, and the values that were being renamed then |
+//! | `moment` | one moment for all cells |
 //! | `by_key`, `listing`, `dumps` | reading without them, after a warning |
 //! | `baseline` | which values an incremental backup needs |
 
@@ -15,7 +15,6 @@ mod dumps;
 mod hints;
 mod listing;
 mod moment;
-mod parked;
 mod relay;
 mod window;
 

@@ -1,4 +1,4 @@
-//! Takes the snapshots of several cells at one moment (rule R84). Otherwise a value that moves to a cell which was read before is in none.
+//! Takes the snapshots of several cells at one moment (rule R84). Otherwise a transaction across slots could be there in part.
 
 use super::relay::SnapshotSession;
 use crate::{Cluster, Progress, retry::Setback};

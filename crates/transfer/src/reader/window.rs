@@ -10,13 +10,14 @@ use crate::{Digest, Entry, Error, ErrorKind, Key, Result, Sibling, Value, err, p
 use bytes::Bytes;
 use clockwise_commands::collection::{Collection, LeafWalk, Root, ValueType};
 use clockwise_core::{
-    changes::{change, pages::PageId, rename::RenameIntent},
+    changes::{pages::PageId, transaction::AttemptId},
     records::version::{Record, Value as StoredValue, Version},
     records::{key, slot::Slot},
+    requests::snapshot::Committed,
     requests::snapshot::{JoinedRecord, NoMajority, SnapshotReader},
 };
 use ring::digest;
-use std::mem::take;
+use std::{collections::BTreeMap, mem::take, sync::Arc};
 
 /// A window is full with this many bytes, ...
 const WINDOW_BYTES: usize = 4 * 1024 * 1024;
@@ -62,6 +63,8 @@ pub(super) enum WindowEnd {
 pub(super) struct WindowReader {
     snapshot: SnapshotReader<SnapshotSession>,
     options: ReadOptions,
+    /// `None`: the cells have had no common moment.
+    committed: Option<Arc<Committed>>,
     listed: Vec<ListedKey>,
     /// The bytes of the values that were listed since the last window, and of those among them that are returned.
     listed_bytes: usize,
@@ -69,8 +72,12 @@ pub(super) struct WindowReader {
 }
 
 impl WindowReader {
-    pub(super) fn new(snapshot: SnapshotReader<SnapshotSession>, options: ReadOptions) -> WindowReader {
-        WindowReader { snapshot, options, listed: Vec::new(), listed_bytes: 0, needed_bytes: 0 }
+    pub(super) fn new(
+        snapshot: SnapshotReader<SnapshotSession>,
+        options: ReadOptions,
+        committed: Option<Arc<Committed>>,
+    ) -> WindowReader {
+        WindowReader { snapshot, options, committed, listed: Vec::new(), listed_bytes: 0, needed_bytes: 0 }
     }
 
     pub(super) fn next_window(
@@ -98,38 +105,13 @@ impl WindowReader {
         Ok(EntryWindow { entries, end })
     }
 
-    /// The renames that were under way from this cell.
-    pub(super) fn intents(&mut self) -> Result<Vec<RenameIntent>> {
-        let mut intents = Vec::new();
-        for key in self.snapshot.intent_keys().map_err(lost)? {
-            intents.extend(self.value(&key)?.and_then(|it| RenameIntent::decode(&key, it.bytes)));
+    /// Rule R130. A transaction that is not listed has not committed before the backup began, so its old values serve in a later snapshot too.
+    fn unlocked(&self, key: &Key, record: Record) -> Result<Record> {
+        match &self.committed {
+            Some(committed) => Ok(committed.unlocked(record)),
+            None if AttemptId::holding(&record).is_none() => Ok(record),
+            None => Err(err!(Unavailable, "key {key} is locked by a transaction across slots")),
         }
-        Ok(intents)
-    }
-
-    /// The value of a stored key, without its pages.
-    pub(super) fn value(&mut self, stored: &Bytes) -> Result<Option<change::Entry>> {
-        Ok(self.record(stored)?.value(self.snapshot.wall_ms()))
-    }
-
-    /// The whole value of a stored key, under another name.
-    pub(super) fn entry_as(
-        &mut self,
-        stored: &Bytes,
-        key: Key,
-        baseline: &mut dyn Baseline,
-    ) -> Result<Option<ReadEntry>> {
-        let record = self.record(stored)?;
-        let Some((version, digest)) = record.plain(self.snapshot.wall_ms()).zip(self.digest(&record)) else {
-            return Ok(None);
-        };
-        let siblings = vec![self.sibling(&key, Slot::of(stored), version, baseline)?];
-        Ok(Some((Entry { key, siblings }, digest)))
-    }
-
-    fn record(&mut self, stored: &Bytes) -> Result<Record> {
-        let mut records = self.snapshot.get(std::slice::from_ref(stored)).map_err(lost)?;
-        Ok(records.pop().flatten().expect("the first key always has its record"))
     }
 
     /// Lists at least one key more than a window takes, and returns how many it takes.
@@ -141,9 +123,12 @@ impl WindowReader {
         let weight =
             |it: &ListedKey| KEY_OVERHEAD_BYTES + if it.is_known { it.key.name().len() } else { it.bytes };
         let mut held_bytes: usize = self.listed.iter().map(weight).sum();
-        while let Some((position, listed)) = self.snapshot.next_key().map_err(lost)? {
-            let key = Key::new(position.database, position.name);
-            let digest = if is_wanted(&key) { self.digest(&listed.record) } else { None };
+        while let Some((position, mut listed)) = self.snapshot.next_key().map_err(lost)? {
+            let (key, mut digest) = (Key::new(position.database, position.name), None);
+            if is_wanted(&key) {
+                listed.record = self.unlocked(&key, listed.record)?;
+                digest = self.digest(&listed.record);
+            }
             let is_known = digest.is_some_and(|digest| baseline.has(&key, digest));
             // The owners have also read what is not wanted. A value that is still to be fetched counts then.
             let (is_needed, omitted) = (digest.is_some() && !is_known, listed.omitted_bytes as usize);
@@ -197,6 +182,7 @@ impl WindowReader {
                 lacking.iter().map(|it| key::stored(it.key.database(), it.key.name().clone())).collect();
             for (key, record) in lacking.into_iter().zip(self.snapshot.get(&names).map_err(lost)?) {
                 let Some(record) = record else { continue };
+                let record = self.unlocked(&key.key, record)?;
                 self.options.pace.take(key.listed.omitted_bytes as usize);
                 baseline.keep_alive();
                 key.digest = self.digest(&record).unwrap_or(key.digest);
@@ -230,14 +216,20 @@ impl WindowReader {
         let (Some(mut walk), mut parts) = (LeafWalk::new(root), PartJoiner::default()) else {
             return Ok(None);
         };
-        let mut segments = Vec::new();
+        let (mut segments, mut waiting) = (Vec::new(), BTreeMap::new());
+        if let Some(committed) = self.committed.as_ref().filter(|it| !it.is_empty()) {
+            let header = self.snapshot.get(&[PageId::header(root.generation()).key(slot)]).map_err(lost)?;
+            waiting.extend(header.iter().flatten().flat_map(|it| committed.pages(it)));
+        }
         while walk.wanted().next().is_some() {
-            let keys: Vec<Bytes> = walk
-                .wanted()
-                .map(|number| PageId { generation: root.generation(), number }.key(slot))
-                .collect();
-            for record in self.snapshot.get(&keys).map_err(lost)?.into_iter().map_while(|record| record) {
-                let page = record.plain(self.snapshot.wall_ms()).and_then(Version::entry);
+            let numbers = Vec::from_iter(walk.wanted());
+            let keys = Vec::from_iter(
+                numbers.iter().map(|&number| PageId { generation: root.generation(), number }.key(slot)),
+            );
+            let records = self.snapshot.get(&keys).map_err(lost)?.into_iter().map_while(|record| record);
+            for (number, record) in numbers.iter().zip(records) {
+                let stored = || record.plain(self.snapshot.wall_ms()).and_then(Version::entry);
+                let page = waiting.remove(number).map_or_else(stored, |effect| effect.on(stored));
                 let Some(items) = page.and_then(|page| walk.take(&page.bytes)) else { return Ok(None) };
                 self.options.pace.take(items.item_bytes());
                 baseline.keep_alive();

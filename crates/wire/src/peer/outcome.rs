@@ -121,5 +121,6 @@ variants! {
         9 => Damaged,
         10 => BadRequest,
         11 => ReadTimeout { required: u8, acked: u8 },
+        12 => Locked,
     }
 }

@@ -28,7 +28,6 @@ const SCRIPT_CODE: u8 = 13;
 /// The code of a change of a named key.
 const ON_CODE: u8 = 21;
 const OVERWRITE_CODE: u8 = 23;
-const MOVE_CODE: u8 = 24;
 /// Only the changes of namespaces have these two codes: a change with listings, and a script with the source of an earlier one.
 const LISTED_CODE: u8 = 26;
 const SAME_SOURCE_CODE: u8 = 27;
@@ -252,10 +251,6 @@ impl Encoder {
             Change::Overwrite { value, expiry } => {
                 self.byte(OVERWRITE_CODE).option(value.as_deref(), Self::bytes).expiry(*expiry)
             }
-            Change::MoveTo { to, note } => self
-                .byte(MOVE_CODE)
-                .bytes(to)
-                .option(note.as_deref(), |out, (key, value)| out.bytes(key).bytes(value)),
             Change::PeekStreams(args) => self.byte(PEEK_CODE).list(args.iter(), Self::bytes),
             Change::On { key, change } => self.byte(ON_CODE).bytes(key).change(change),
             Change::Command(args) => match read_form(args) {
@@ -449,10 +444,6 @@ impl Decoder {
             MERGE_SKETCH_CODE => Change::MergeSketch(self.value()?),
             PAGED_CODE => PagedChange::decode(self)?.into(),
             OVERWRITE_CODE => Change::Overwrite { value: self.option(Self::value)?, expiry: self.expiry()? },
-            MOVE_CODE => Change::MoveTo {
-                to: self.value()?,
-                note: self.option(|input| Some((input.value()?, input.value()?).into()))?,
-            },
             ON_CODE if matches!(within, Within::Transaction | Within::Listed) => {
                 Change::On { key: self.value()?, change: self.change(Within::On)?.into() }
             }

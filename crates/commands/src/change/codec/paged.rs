@@ -42,7 +42,6 @@ impl PagedChange {
                 out.variant(&SET_REPLIES, *reply).bytes(temporary)
             }
             PagedChange::Select { args } => command(out, 8, 0, args),
-            PagedChange::Remove { limit, args } => command(out, 4, u64::from(*limit), args),
             PagedChange::Search { budget_bytes, args, cursor } => {
                 let SearchCursor { generation, changes, len, unsearched, matches } = cursor;
                 let out = command(out, 5, u64::from(*budget_bytes), args);
@@ -87,7 +86,6 @@ impl PagedChange {
                 temporary: input.value().filter(|key| key.len() <= STORED_KEY_BYTES)?,
             },
             8 if number(input)? == 0 => PagedChange::Select { args: input.args()? },
-            4 => PagedChange::Remove { limit: input.0.u32().ok()?, args: input.args()? },
             5 => PagedChange::Search {
                 budget_bytes: input.0.u32().ok()?,
                 args: input.args()?,
@@ -130,7 +128,7 @@ mod tests {
         let (temporary, expiry) = ("t".into(), Some(Expiry::AtMs(9)));
         let (unsearched, matches) = (vec![0..1, 5..9], [(6, 2)].into());
         let cursor = SearchCursor { generation: 3, changes: 4, len: 9, unsearched, matches };
-        let all: [(PagedChange, &[u8]); 9] = [
+        let all: [(PagedChange, &[u8]); 8] = [
             (PagedChange::Select { args: args.clone() }, b"\x08\0\x02\x01a\x02bc"),
             (
                 PagedChange::Fetch {
@@ -164,7 +162,6 @@ mod tests {
                 PagedChange::Adopt { temporary, expiry, only_if: Some(false), reply: SetReply::Busy },
                 b"\x03\x02\x09\x01\x03\x01t",
             ),
-            (PagedChange::Remove { limit: 8, args }, b"\x04\x08\x02\x01a\x02bc"),
         ];
         for (paged, bytes) in all {
             assert!(paged.encoded_bytes() >= bytes.len());

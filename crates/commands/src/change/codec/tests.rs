@@ -8,8 +8,7 @@ fn command(words: &[&[u8]]) -> Change {
 }
 
 #[test]
-fn overwrites_and_moves_keep_their_bytes() {
-    let note = Some(("k".into(), "v".into()).into());
+fn overwrites_and_peeks_keep_their_bytes() {
     for (change, bytes) in [
         (
             Change::Overwrite { value: Some("v".into()), expiry: Some(Expiry::InMs(5)) },
@@ -17,7 +16,6 @@ fn overwrites_and_moves_keep_their_bytes() {
         ),
         (Change::Overwrite { value: None, expiry: None }, b"\x17\x00\x00"),
         (Change::PeekStreams(Args::from_slices(&[b"xread"])), b"\x1d\x01\x05xread"),
-        (Change::MoveTo { to: "t".into(), note }, b"\x18\x01t\x01\x01k\x01v"),
     ] {
         assert_eq!(change.encode(), bytes);
         assert_eq!(Change::decode(&Bytes::from_static(bytes)), Some(change));

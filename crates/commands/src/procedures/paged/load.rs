@@ -20,7 +20,7 @@ use clockwise_core::{
 /// Set in the generation of every load. A proposer derives its generations from the clock, and they never have this bit.
 const LOADED: u64 = 1 << 63;
 
-/// Sends a change. If the change ends with a [`Change::Put`] that needs pages, the pages are loaded first.
+/// Sends a change. If that is a [`Change::Put`] that needs pages, the pages are loaded first.
 #[derive(Debug)]
 pub(crate) struct StoreWhole {
     key: Bytes,
@@ -52,11 +52,7 @@ impl StoreWhole {
 
     /// Builds the pages, if the change needs some. Returns false if that must wait for the runner to choose a thread.
     fn build(&mut self, cx: &mut RunContext) -> Result<bool, Failure> {
-        let last = match &mut self.change {
-            Some(Change::Transaction(changes)) => changes.last_mut(),
-            change => change.as_mut(),
-        };
-        let Some(last) = last else { return Ok(true) };
+        let Some(last) = &mut self.change else { return Ok(true) };
         check_long_string(last, &self.key)?;
         let Change::Put { ref value, expiry, only_if, reply } = *last else { return Ok(true) };
         let entry = Entry::new(value.clone(), None, true);

@@ -1,8 +1,7 @@
-//! Procedures for collections that are too large for one atomic change: whole reads, loads, searches, and writes in pieces.
+//! Procedures for collections that are too large for one atomic change: whole reads, loads and searches.
 
 mod copies;
 mod load;
-mod pieces;
 mod read;
 mod search;
 mod whole;
@@ -12,7 +11,6 @@ mod tests;
 
 pub(crate) use copies::ReadCopies;
 pub(crate) use load::StoreWhole;
-pub(crate) use pieces::{PieceSize, Pieces};
 pub(crate) use read::ReadWhole;
 pub(crate) use search::LongSearch;
 pub use whole::{ReadProgress, WholeRead};

@@ -1,8 +1,7 @@
 //! `LPOS`, `LREM` and `LINSERT` on a list that is too long to be searched in one change. Only the last step applies the command.
 
-use super::pieces::Pieces;
 use crate::{
-    Change, ChangeResult, PagedChange, Weakening,
+    Change, ChangeResult, PagedChange,
     collection::SearchCursor,
     command::division::ListSearch,
     limits::{MOST_SEARCH_BYTES, SEARCH_BYTES, SHARD_VALUE_BYTES, STALLED_SEARCHES},
@@ -25,8 +24,6 @@ pub(crate) struct LongSearch {
     least_unsearched: usize,
     stalls: usize,
     budget_bytes: usize,
-    /// For an `LREM` whose matches do not fit into one change. Each piece goes on from the cursor.
-    pieces: Option<Pieces>,
 }
 
 impl LongSearch {
@@ -47,7 +44,6 @@ impl LongSearch {
             least_unsearched: usize::MAX,
             stalls: 0,
             budget_bytes: SEARCH_BYTES.get(),
-            pieces: None,
         })
     }
 
@@ -61,16 +57,16 @@ impl LongSearch {
     }
 
     /// The next step.
-    fn change(&mut self) -> Change {
-        let args = match self.pieces.as_mut().map(Pieces::change) {
-            Some(Change::Command(piece)) => piece,
-            _ => self.args.clone(),
-        };
-        PagedChange::Search { budget_bytes: self.budget_bytes as u32, args, cursor: self.cursor.clone() }
-            .into()
+    fn change(&self) -> Change {
+        PagedChange::Search {
+            budget_bytes: self.budget_bytes as u32,
+            args: self.args.clone(),
+            cursor: self.cursor.clone(),
+        }
+        .into()
     }
 
-    /// Returns the result of the command when it is finished. It is too large if a command without pieces has too many matches.
+    /// Returns the result of the command when it is finished. It is too large if the command has too many matches.
     fn on_result(&mut self, mut result: ChangeResult) -> Option<ChangeResult> {
         // A change that is too large for another reason comes back as it was sent.
         if let ChangeResult::TooLarge(echo) = &result
@@ -83,15 +79,7 @@ impl LongSearch {
             }
             result = ChangeResult::error(OUTRUN);
         }
-        (self.least_unsearched, self.stalls) = (usize::MAX, 0);
-        match (&mut self.pieces, result) {
-            (Some(pieces), result) => pieces.on_result(result).map(ChangeResult::Reply),
-            (None, result @ ChangeResult::TooLarge(_)) => {
-                self.pieces = Pieces::of(&self.key, &self.args);
-                self.pieces.is_none().then_some(result)
-            }
-            (None, result) => Some(result),
-        }
+        Some(result)
     }
 
     fn advance(&mut self, cursor: SearchCursor) {
@@ -115,9 +103,6 @@ impl Procedure for LongSearch {
             && let Some(result) = self.on_result(ending?.into_result()?)
         {
             return Ok(Next::Done(Answer::Result(result)));
-        }
-        if self.pieces.is_some() {
-            cx.weaken(Weakening::WriteInPieces)?;
         }
         let change = self.change();
         Ok(Next::change(&self.key, change, if self.writes() { Impact::Write } else { Impact::Unseen }))

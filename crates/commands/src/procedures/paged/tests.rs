@@ -1,7 +1,6 @@
 //! Commands on large collections, against a proposer with all keys in memory.
 
 mod atomic;
-mod overtaken;
 mod refusals;
 mod searches;
 
@@ -55,6 +54,12 @@ fn text(reply: &Reply) -> String {
     String::from_utf8_lossy(text).into()
 }
 
+/// The limit in the error of a change that was too large.
+fn limit_in(error: &str) -> String {
+    let limit = error.strip_prefix("TOOLARGE one atomic change may ");
+    limit.and_then(|it| it.strip_suffix("; nothing was applied")).unwrap_or_else(|| panic!("{error}")).into()
+}
+
 impl Store {
     /// Answers a read from all items, also if the proposer could answer it.
     fn read_whole(&mut self, line: &str, meanwhile: impl FnMut(&mut Store, &Step)) -> Reply {
@@ -62,12 +67,12 @@ impl Store {
         self.steps(Runner::of_whole_reply(key, None, read, self.env()), meanwhile)
     }
 
-    /// Runs a command that must be too large for one change.
-    fn run_divided(&mut self, line: &str) -> Reply {
-        let before = self.divided;
-        let reply = self.run(line);
-        assert_eq!(self.divided, before + 1, "{} fits into one change", &line[..line.len().min(30)]);
-        reply
+    /// Runs a command that must be too large for one change. Returns the limit that it names.
+    fn refuse(&mut self, line: &str) -> String {
+        let before = self.keys.clone();
+        let error = text(&self.run(line));
+        assert!(self.keys == before, "{line:.30} has written");
+        limit_in(&error)
     }
 
     fn restore(&mut self, key: &'static str, kind: ValueType, numbers: Range<usize>) -> Reply {
@@ -160,7 +165,7 @@ fn a_loaded_collection_appears_at_once_with_its_expiry() {
     let mut loads = 0;
     let reply = store.run_with("COPY a b", |store, step| {
         loads += usize::from(matches!(step, Step::Change(key, _) if key != "a" && key != "b"));
-        assert_eq!(store.live(b"b"), None);
+        assert!(store.live(b"b").is_none_or(|it| it.is_lock()));
     });
     assert!(reply == integer(1) && loads > 2);
     assert_eq!((store.root("b").len(), store.live(b"b").unwrap().expires_ms), (12_000, Some(900_000)));
@@ -197,30 +202,48 @@ fn conditions_on_whole_values_notice_writes_to_their_pages() {
 }
 
 #[test]
-fn commands_with_many_items_run_in_pieces() {
+fn commands_with_too_many_items_are_refused_whole_and_name_the_limit() {
     let mut store = Store::with("s", ValueType::Set, 20_000);
+    store.restore("l", ValueType::List, 0..40_000);
+    let scored = |numbers, offset| words(numbers, |number| format!("{} {}", number + offset, name(number)));
+    let numbers = words(0..9_000, |number| number.to_string());
+    for (line, limit) in [
+        (format!("SADD s {numbers}"), "use at most 8192 items in each command"),
+        (format!("SREM s {}", words((0..20_000).step_by(8), name)), "use at most 1024 keys and pages"),
+        (format!("ZADD z {}", scored(0..9_000, 0)), "write at most 4 MiB of keys and pages"),
+        ("SPOP s 3000".into(), "use at most 1024 keys and pages"),
+        ("RPOP l 12000".into(), "use at most 1024 keys and pages"),
+        ("LMPOP 2 missing l LEFT COUNT 12000".into(), "use at most 1024 keys and pages"),
+    ] {
+        assert_eq!(store.refuse(&line), limit, "{line:.30}");
+    }
+}
+
+#[test]
+fn commands_with_many_items_are_one_change() {
+    let mut store = Store { has_large_limits: true, ..Store::with("s", ValueType::Set, 20_000) };
     let scattered = words(19_000..23_000, name);
-    assert_eq!(store.run_divided(&format!("SADD s {scattered}")), integer(3_000));
-    assert_eq!(store.run_divided(&format!("SREM s {scattered}")), integer(4_000));
-    let Reply::Set(mut popped) = store.run_divided("SPOP s 3000") else { panic!("it answers a set") };
-    assert_eq!(popped.len(), 3_000);
+    assert_eq!(store.run(&format!("SADD s {scattered}")), integer(3_000));
+    assert_eq!(store.run(&format!("SREM s {scattered}")), integer(4_000));
+    let Reply::Set(mut popped) = store.run("SPOP s 3000") else { panic!("it answers a set") };
+    assert_eq!((popped.len(), store.divided), (3_000, 0));
     popped.extend_from_slice(store.run("SMEMBERS s").as_elements().unwrap());
     popped.sort_by(|a, b| a.as_bytes().cmp(&b.as_bytes()));
     assert!(popped == names(0..19_000));
 
     let scored = |numbers, offset| words(numbers, |number| format!("{} {}", number + offset, name(number)));
-    assert_eq!(store.run_divided(&format!("ZADD z {}", scored(0..9_000, 0))), integer(9_000));
-    assert_eq!(store.run_divided(&format!("ZADD z XX CH {}", scored(5_000..10_000, 1))), integer(4_000));
-    let Reply::Pairs(lowest) = store.run_divided("ZPOPMIN z 3000") else { panic!("it answers pairs") };
-    assert!(lowest.into_iter().map(|(member, _)| member).eq(names(0..3_000)));
+    assert_eq!(store.run(&format!("ZADD z {}", scored(0..9_000, 0))), integer(9_000));
+    assert_eq!(store.run(&format!("ZADD z XX CH {}", scored(5_000..10_000, 1))), integer(4_000));
+    let Reply::Pairs(lowest) = store.run("ZPOPMIN z 3000") else { panic!("it answers pairs") };
+    assert!(lowest.into_iter().map(|(member, _)| member).eq(names(0..3_000)) && store.divided == 0);
 }
 
 #[test]
-fn removals_in_pieces_remove_what_one_change_would() {
+fn large_removals_take_exactly_their_span() {
     let spans = [(6_000, -6_001), (-14_000, 13_999), (6_000, 13_999), (-14_000, -6_001)];
     for (start, stop) in spans {
         let mut store = Store::with("l", ValueType::List, 20_000);
-        assert_eq!(store.run_divided(&format!("LTRIM l {start} {stop}")), ok());
+        assert_eq!(store.run(&format!("LTRIM l {start} {stop}")), ok());
         assert!(store.run("LRANGE l 0 -1") == Reply::Array(names(6_000..14_000)));
     }
     let ranks = [
@@ -230,74 +253,37 @@ fn removals_in_pieces_remove_what_one_change_would() {
         "RANK z -6000 -3001",
         "SCORE z 3000 (6000",
     ];
-    let mut full = Store::default();
+    let mut full = Store { has_large_limits: true, ..Store::default() };
     full.run(&format!("ZADD z {}", words(0..9_000, |number| format!("{number} {}", name(number)))));
     for span in ranks {
-        let mut store =
-            Store { keys: full.keys.clone(), written: full.written.clone(), failure: None, ..full };
-        assert_eq!(store.run_divided(&format!("ZREMRANGEBY{span}")), integer(3_000));
+        let mut store = full.clone();
+        assert_eq!(store.run(&format!("ZREMRANGEBY{span}")), integer(3_000));
         assert!(store.run("ZRANGE z 0 -1") == Reply::Array(names((0..3_000).chain(6_000..9_000))));
     }
 }
 
 #[test]
-fn a_trim_in_pieces_keeps_elements_that_are_pushed_meanwhile() {
-    let (mut store, mut pushed) = (Store::with("l", ValueType::List, 30_000), 0);
-    let reply = store.run_with("LTRIM l 0 9999", |store, _| {
-        pushed += 1;
-        store.run(&format!("LPUSH l {}", name(100_000 + pushed)));
-    });
-    assert!(reply == ok() && pushed > 1);
-    let expected = names((100_001..=100_000 + pushed).rev().chain(0..10_000 - pushed));
-    assert!(store.run("LRANGE l 0 -1") == Reply::Array(expected));
-}
-
-#[test]
 fn pops_with_a_large_count_answer_all_elements_in_order() {
-    let mut store = Store::with("l", ValueType::List, 40_000);
-    assert!(store.run_divided("RPOP l 12000") == Reply::Array(names((28_000..40_000).rev())));
+    let mut store = Store { has_large_limits: true, ..Store::with("l", ValueType::List, 40_000) };
+    assert!(store.run("RPOP l 12000") == Reply::Array(names((28_000..40_000).rev())));
     let expected = Reply::Array(vec![Reply::Bulk("l".into()), Reply::Array(names(0..12_000))]);
     assert!(store.run("LMPOP 2 missing l LEFT COUNT 12000") == expected);
-    assert!(store.run_divided("LPOP l 99999") == Reply::Array(names(12_000..28_000)));
+    assert!(store.run("LPOP l 99999") == Reply::Array(names(12_000..28_000)));
     assert_eq!(store.live(b"l"), None);
 }
 
 #[test]
-fn a_transaction_in_pieces_keeps_its_order_and_its_watch() {
+fn a_transaction_that_is_too_large_is_refused_whole() {
     let mut store = Store::with("{t}s", ValueType::Set, 20_000);
-    let mut lines = vec![format!("SADD {{t}}s {}", words(20_000..23_000, name))];
-    lines.extend((0..3_000).map(|number| format!("SREM {{t}}s {}", name(number))));
-    lines.extend(["RPUSH {t}l a", "SMEMBERS {t}s", "SUNIONSTORE {t}c {t}s"].map(String::from));
-    let (watched, mut requests, mut others) = (store.watch("{t}s"), 0.., 0);
-    let aborted = store.exec(watched, &lines, |store, _| {
-        // After the read of the watched key, and after the attempt to be atomic.
-        if requests.next() < Some(2) {
-            return;
+    let before = store.keys.clone();
+    let remove = format!("SREM {{t}}s {}", words((0..20_000).step_by(8), name));
+    for other in ["INCR {t}n", "INCR far", "MSETNX a 1 b 2"] {
+        for lines in [[other, &remove], [&remove, other]] {
+            let reply = store.exec(crate::Watched::new(), &lines, |_, _| {});
+            assert_eq!(limit_in(&text(&reply)), "use at most 1024 keys and pages", "{other}");
+            assert!(store.keys == before, "{other}");
         }
-        others += 1;
-        store.run(&format!("SADD {{t}}s {others}"));
-    });
-    assert_eq!((aborted, store.root("{t}s").len()), (Reply::NullArray, 20_000 + others));
-    store.run(&format!("SREM {{t}}s {}", words(1..=others, |number| number.to_string())));
-
-    let mut expected = vec![integer(3_000)];
-    expected.extend(vec![integer(1); 3_001]);
-    expected.extend([Reply::Set(names(3_000..23_000)), integer(20_000)]);
-    let watched = store.watch("{t}s");
-    assert!(store.exec(watched, &lines, |_, _| {}) == Reply::Array(expected));
-    assert_eq!(store.root("{t}c").len(), 20_000);
-}
-
-#[test]
-fn a_failure_after_the_first_piece_is_no_reason_to_retry() {
-    let (mut store, mut pieces) = (Store::with("s", ValueType::Set, 20_000), 0);
-    let reply = store.run_with(&format!("SREM s {}", words(0..4_000, name)), |store, _| {
-        pieces += 1;
-        if pieces == 3 {
-            store.keys.insert("s".into(), Entry::string("text".into(), None));
-        }
-    });
-    assert!(text(&reply).starts_with("UNKNOWN a part of the command was applied, and then: WRONGTYPE"));
+    }
 }
 
 #[test]
@@ -315,7 +301,7 @@ fn dump_and_sort_see_the_items_and_not_the_root() {
 
 #[test]
 fn a_lookup_fetches_only_its_pages_and_shows_one_moment() {
-    let mut store = Store::default();
+    let mut store = Store { has_large_limits: true, ..Store::default() };
     for first in (0..20_000).step_by(2_000) {
         store.run(&format!(
             "ZADD z {}",
@@ -327,6 +313,7 @@ fn a_lookup_fetches_only_its_pages_and_shows_one_moment() {
         ));
         store.run(&format!("SADD s {}", words(first..first + 2_000, name)));
     }
+    store.has_large_limits = false;
     for (read, write, key) in [("ZMSCORE", "ZREM", "z"), ("HMGET", "HDEL", "h"), ("SMISMEMBER", "SREM", "s")]
     {
         let line = format!("{read} {key} {}", words(19_000..20_100, name));
@@ -344,18 +331,4 @@ fn a_lookup_fetches_only_its_pages_and_shows_one_moment() {
             "{key}: {fetches}"
         );
     }
-}
-
-#[test]
-fn only_a_write_that_can_be_divided_has_a_lower_limit_of_items() {
-    let (mut store, line) =
-        (Store::with("s", ValueType::Set, 20_000), format!("SADD s {}", words(0..4_000, name)));
-    assert_eq!(store.run_divided(&line), integer(0));
-    let result = store.change(&"s".into(), &Change::Transaction(vec![command(&line)]));
-    assert_eq!(result.into_reply(), Reply::Array(vec![integer(0)]));
-
-    let members = words(0..40_000, |number| number.to_string());
-    assert_eq!(store.run_divided(&format!("SADD a {members}")), integer(40_000));
-    let result = store.change(&"b".into(), &Change::Transaction(vec![command(&format!("SADD b {members}"))]));
-    assert_eq!(result.into_reply(), Reply::Array(vec![integer(40_000)]));
 }

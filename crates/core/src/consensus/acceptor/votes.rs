@@ -15,7 +15,7 @@ use crate::{
     local::replica::proposals::{Leases, decision},
     local::replica::{Context, Growth},
     protocol::message::{Batch, BatchAnswer, CompressedBatch, ballot_of},
-    records::key::RenameKey,
+    records::key::TransactionKey,
     records::slot::Slot,
     records::version::Record,
     time::hlc::Hlc,
@@ -139,8 +139,8 @@ pub(crate) fn replaced_records<'k>(
 ) -> Vec<Option<Replaced>> {
     let replaced = batch.writes.iter().map(|write| {
         let (key, record, digest) = base.find(|(key, ..)| **key == write.key)?;
-        // Only the slow path of a commit notes intents.
-        if RenameKey::Intent.id(key).is_some() {
+        // Only the slow path of a commit notes the records of transactions.
+        if TransactionKey::needs_finishing(key) {
             return None;
         }
         decision::replaced_by(slot, record, digest, write, cx)

@@ -2,10 +2,10 @@
 
 mod expire;
 mod reclaim;
-mod renames;
 mod sweep;
+mod transactions;
 
 pub(crate) use expire::ActiveExpiry;
 pub(crate) use reclaim::{FlushReclaimer, is_proposer};
-pub(crate) use renames::IntentFinder;
 pub(crate) use sweep::PageSweep;
+pub(crate) use transactions::TransactionFinder;

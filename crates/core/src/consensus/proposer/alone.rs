@@ -15,6 +15,7 @@ use crate::{
     base::ids::{Actor, MemberNumber},
     bug::Bug,
     changes::change::{Changed, Channel, Effect, Entry, KeyHistory, Target, Unavailable, View},
+    changes::transaction::SEES_LOCKS,
     consensus::acceptor::alone,
     consensus::run::draft::Draft,
     limits::{PAXOS_PATIENCE_MS, SLOTS, SMALL_CHANGE_BYTES},
@@ -186,6 +187,7 @@ impl Proposer<'_> {
         send(&others, (slot, 0), BatchRequest::Decided { origin, is_last: true }, cx);
         self.paxos.decided += 1;
         self.paxos.wake_notes.written(&write, cx);
+        self.wake_at_lock(&write.key, cx);
         ObservedSlots::invalidate_one(&write, cx);
         if let RmwResult::Written { write: answered, .. } = &mut result {
             *answered = Some(Arc::new(write));
@@ -295,6 +297,9 @@ fn apply_to_stored(
     cx: &Context<'_>,
 ) -> Option<(RmwResult, Payload)> {
     let exists = header.has_value(cx.now.wall_ms);
+    if header.is_typed && Record::may_have_lock(stored) && !rmw.request.begins_with(SEES_LOCKS) {
+        return None;
+    }
     let change = match &rmw.request {
         // Only the queue of a slot bounds the memory of large changes, and only a run makes notifications.
         RmwRequest::Apply(change)
@@ -318,7 +323,8 @@ fn apply_to_stored(
         let watermark = cx.watermarks(Slot::of(key)).watermark;
         Record::decode(stored.clone()).map_or(KeyHistory::JustWritten, |it| KeyHistory::of(&it, watermark))
     };
-    let view = NoOtherKeys { key, history: &history, needs_run: Cell::new(false) };
+    let unexpired = (exists == header.has_version).then_some(stored);
+    let view = NoOtherKeys { key, history: &history, unexpired, needs_run: Cell::new(false) };
     let Changed { effect, reply, others, .. } =
         (cx.config.apply)(change, Target { key, old: old.as_ref(), others: &view }, cx.conditions());
     if view.needs_run.get() || !others.is_empty() || reply.len() > SMALL_CHANGE_BYTES {
@@ -335,10 +341,24 @@ fn apply_to_stored(
 struct NoOtherKeys<'a> {
     key: &'a Bytes,
     history: &'a dyn Fn() -> KeyHistory,
+    /// The stored record, unless its value has expired.
+    unexpired: Option<&'a Bytes>,
     needs_run: Cell<bool>,
 }
 
 impl View for NoOtherKeys<'_> {
+    fn before_lock(&self, key: &Bytes) -> Result<Bytes, Unavailable> {
+        self.unexpired
+            .filter(|_| key == self.key)
+            .cloned()
+            .ok_or(Unavailable)
+            .inspect_err(|_| self.needs_run.set(true))
+    }
+
+    fn restore(&self, _: &Bytes) {
+        self.needs_run.set(true);
+    }
+
     fn history(&self, key: &Bytes) -> Result<KeyHistory, Unavailable> {
         if key == self.key { Ok((self.history)()) } else { self.get(key).and(Err(Unavailable)) }
     }

@@ -11,6 +11,7 @@ use crate::{
     local::replica::proposals::table::Replaced,
     operations::{Operation, Operations},
     protocol::message::{Batch, BatchId, BatchRequest, KeysQuestion, OpId},
+    records::key::TransactionKey,
     records::slot::Slot,
 };
 use alloc::{collections::VecDeque, sync::Arc, vec::Vec};
@@ -52,7 +53,7 @@ pub(super) struct Chain {
     proposed: Option<Proposed>,
     tail: Option<Tail>,
     early: EarlyRun,
-    /// A request has had to wait for a batch. Only then is a next batch likely.
+    /// A request has had to wait for a batch, or a batch has stored the record of a transaction. Only then is a next batch likely.
     pub(super) is_busy: bool,
 }
 
@@ -83,6 +84,8 @@ impl Chain {
         attached: Option<&KeysQuestion>,
         cx: &Context<'_>,
     ) {
+        self.is_busy |=
+            batch.writes.iter().any(|it| TransactionKey::needs_finishing(&it.key) && it.has_value());
         let replaced = match attached {
             Some(question) if self.is_busy => {
                 let base = run

@@ -276,6 +276,7 @@ impl Proposer<'_> {
         }
         for write in &batch.writes {
             self.paxos.wake_notes.written(write, cx);
+            self.wake_at_lock(&write.key, cx);
             hint(slot, write, &down, |_| false, cx);
         }
         let is_invalidated = ObservedSlots::of(slot, cx).is_some() && is_visible_at_once(slot, &batch, cx);

@@ -2,7 +2,7 @@
 
 use super::Proposer;
 use crate::{
-    changes::change::READ_ONLY,
+    changes::{change::READ_ONLY, transaction::GROUPED},
     local::replica::Context,
     operations::rmw::{RmwOp, RmwRequest},
     operations::roles::{self, is_ordered},
@@ -18,8 +18,13 @@ impl Proposer<'_> {
     pub(crate) fn begin(&mut self, op: OpId, cx: &mut Context<'_>) {
         let Operation { slot, key, kind, .. } = self.operations.get(op).expect(IN_FLIGHT);
         let (slot, is_ordered) = (*slot, is_ordered(key, cx));
-        if is_ordered && kind.request().is_read_only() {
+        if is_ordered && kind.request().begins_with(READ_ONLY) {
             self.paxos.reads.push(slot, op, cx);
+        } else if kind.request().begins_with(GROUPED) {
+            if !self.operations.set_aside(op) {
+                return self.end_request(op, Outcome::Rejected(Rejected::Overloaded), cx);
+            }
+            self.paxos.groups.join(op, self.operations, cx);
         } else if is_ordered || !self.try_alone(op, cx) {
             self.paxos.push(slot, op, cx);
         }
@@ -50,11 +55,11 @@ impl Proposer<'_> {
     /// The deadline of a request has passed.
     pub(crate) fn timed_out(&mut self, op: OpId, cx: &mut Context<'_>) {
         let mut operation = self.operations.remove(op).expect(IN_FLIGHT);
-        let is_proposed = operation.kind.rmw().is_proposed;
-        operation.origin.reply(
-            if is_proposed { operation.unknown(0) } else { Outcome::Rejected(Rejected::Overloaded) },
-            cx,
-        );
+        let rmw = operation.kind.rmw();
+        let (is_proposed, reason) = (rmw.is_proposed, rmw.late_reason());
+        operation
+            .origin
+            .reply(if is_proposed { operation.unknown(0) } else { Outcome::Rejected(reason) }, cx);
     }
 
     /// A new layout is valid. A request that may have taken effect stays here until its outcome is known. Any other one is returned,

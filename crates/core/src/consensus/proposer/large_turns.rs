@@ -8,7 +8,8 @@ use crate::{
     base::ids::MemberNumber,
     base::small_map::SmallMap,
     limits::{
-        ANSWER_MS, EXTENDED_TIMEOUT_MS, LARGE_EXTENSION_MS, LARGE_WAIT_MS, MAX_TIMEOUT_MS, RESERVATION_MS,
+        ANSWER_MS, EXTENDED_TIMEOUT_MS, LARGE_EXTENSION_MS, LARGE_WAIT_MS, LOCK_INQUIRY_MS, LOCK_WAIT_MS,
+        MAX_TIMEOUT_MS, RESERVATION_MS,
     },
     local::replica::Context,
     operations::roles::reserved_for,
@@ -123,6 +124,24 @@ impl LargeTurns {
                 turn.notified.push(member);
             }
             notify(member, slot, BatchRequest::Reserve { is_active: true, extended }, cx);
+        }
+    }
+}
+
+/// Gives a request that has waited for a transaction for a while the time to outlast a large one. `is_reserved`: this server has a large
+/// change in the slot.
+pub(super) fn extend_for_lock(operation: &mut Operation, is_reserved: bool, cx: &mut Context<'_>) {
+    let has_waited = cx.now.mono_ms >= operation.began_ms + LOCK_INQUIRY_MS;
+    let timeout_ms = operation.deadline_ms.saturating_sub(operation.began_ms);
+    if has_waited && is_extendable(operation) && (EXTENDED_TIMEOUT_MS..LOCK_WAIT_MS).contains(&timeout_ms) {
+        operation.deadline_ms = cx.now.mono_ms + LOCK_WAIT_MS;
+        if let Origin::Peer(member, theirs, slot) = operation.origin {
+            notify(
+                member,
+                slot,
+                BatchRequest::Reserve { is_active: is_reserved, extended: [theirs].into() },
+                cx,
+            );
         }
     }
 }

@@ -18,6 +18,7 @@
 //! | `large_turns` | the turns and deadlines of large changes |
 //! | `reads` | requests that only read, beside the queue |
 //! | `slot_checks`, `checked_reads`, `local_reads` | the confirmation of a whole slot, and the reads that need only that or a lease |
+//! | `locks`, `groups` | the requests that wait at the lock of a transaction across slots, and the transactions that wait for their group |
 //! | `wake` | the servers whose clients wait for a value |
 
 mod alone;
@@ -29,9 +30,11 @@ mod checked_reads;
 mod decide;
 mod delay;
 mod entry;
+mod groups;
 mod job;
 mod large_turns;
 mod local_reads;
+mod locks;
 mod queue;
 mod reads;
 mod round;
@@ -95,6 +98,8 @@ pub(crate) struct Paxos {
     ballots: ballots::Ballots,
     second_owner: attach::SecondOwner,
     pub(crate) wake_notes: WakeNotes,
+    waiters: locks::LockWaiters,
+    pub(crate) groups: groups::Groups,
 }
 
 impl Paxos {
@@ -340,6 +345,8 @@ impl Proposer<'_> {
         {
             self.reads_answered(number, silent, &BatchAnswer::Refused, cx);
         }
+        self.tick_waiters(cx);
+        self.paxos.groups.tick(&self.paxos.large, self.operations, cx);
         self.renew_leases(cx);
         self.renew_reservations(cx);
         self.wake_queues(cx);

@@ -82,6 +82,8 @@ impl RunLimit {
 pub(super) struct SlotQueue {
     /// In order of arrival. Some may have ended.
     waiting: VecDeque<OpId>,
+    /// They have waited at a lock, and go first in the next run. The present one has the front of `waiting`.
+    pub(super) woken: Vec<OpId>,
     state: QueueState,
     pub(super) chain: Chain,
     pub(super) delay: CommitDelay,
@@ -282,6 +284,8 @@ impl Proposer<'_> {
 
     /// Runs the first requests of an idle queue, and begins their check.
     fn run_next(&mut self, slot: Slot, cx: &mut Context<'_>) {
+        let SlotQueue { waiting, woken, .. } = self.queue(slot);
+        woken.drain(..).rev().for_each(|op| waiting.push_front(op));
         self.reject_undecidable(slot, cx);
         let queue = self.paxos.queues.entry(slot).or_default();
         let mut operations =
@@ -337,6 +341,15 @@ impl Proposer<'_> {
                 early_us,
                 cx,
             ),
+            Err(NotRun::Locked(key, holder)) => {
+                self.queue(slot).waiting.pop_front();
+                // The holder may need a large change to finish.
+                if is_large {
+                    self.paxos.large.end(slot, cx);
+                }
+                self.wait_at_lock(first, key, holder, cx);
+                cx.queue_step(Step::NextBatch(slot));
+            }
             Err(NotRun::Loading(requests)) => self.queue(slot).limit.next = Some(requests),
             Err(NotRun::Rejected(reason)) => {
                 self.end_request(first, Outcome::Rejected(reason), cx);
@@ -354,10 +367,10 @@ impl Proposer<'_> {
                     reason
                 } else if !is_ready(slot, cx) {
                     Rejected::NotReady
-                } else if may_have_rival && has_other_proposer(operation, cx)
-                    || operation.is_late(cx.now.mono_ms)
-                {
+                } else if may_have_rival && has_other_proposer(operation, cx) {
                     Rejected::Overloaded
+                } else if operation.is_late(cx.now.mono_ms) {
+                    self.operations.in_flight(op).kind.rmw().late_reason()
                 } else {
                     return;
                 };

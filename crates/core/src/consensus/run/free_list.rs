@@ -53,7 +53,7 @@ pub(crate) fn step(keys: &RefCell<Keys<'_, '_>>, generation: u64) -> Result<(), 
         (source.slot, source.cx.config.apply, source.cx.conditions())
     };
     let header = keys.get(&PageId::header(generation).key(slot))?.map(|header| header.bytes);
-    // A root that `RENAME` has parked must not change.
+    // A root under a temporary key is still being loaded or moved.
     let is_of_client = |key: &Bytes| Slot::of(key) == slot && StoredKey::parse(key) != StoredKey::Internal;
     let Some(key) = header.filter(is_of_client) else { return Ok(()) };
     let root = keys.get(&key)?;

@@ -11,6 +11,7 @@ use crate::{
     changes::events::{EventClass, EventFlags, Messages},
     changes::flush::{DatabaseSet, FlushMarker},
     changes::pages::{PageId, generation_of, names},
+    changes::transaction::{AttemptId, Lock},
     local::replica::proposals::loaded::{NotLoaded, prefetch},
     local::replica::proposals::placeholders::{Placeholders, ValueNeed},
     local::replica::quota::{Demand, Fit, RunUsage},
@@ -44,6 +45,8 @@ pub(crate) struct KeyState {
     pub(crate) is_changed: bool,
     /// The change has left the value the same for clients, so the key keeps its revision (rule R93).
     pub(crate) is_reorganized: bool,
+    /// See [`View::restore`].
+    pub(crate) is_restored: bool,
     /// The key gets a write even if its value stays.
     pub(crate) is_pinned: bool,
     /// The write of a pinned key is the tombstone that decides its expiry (rule R76).
@@ -121,6 +124,10 @@ pub(crate) struct Keys<'a, 'b> {
     expired: usize,
     /// Whether its client's level is strict.
     pub(crate) is_strict: bool,
+    /// Whether it gets locks as values.
+    pub(crate) sees_locks: bool,
+    /// The key at which it must wait, and who holds that.
+    pub(crate) locked: Option<(Bytes, AttemptId)>,
 }
 
 impl<'a, 'b> Keys<'a, 'b> {
@@ -148,6 +155,8 @@ impl<'a, 'b> Keys<'a, 'b> {
             messages: Messages::default(),
             expired: 0,
             is_strict: false,
+            sees_locks: false,
+            locked: None,
         }
     }
 
@@ -185,12 +194,22 @@ impl<'a, 'b> Keys<'a, 'b> {
         if self.flushes.is_none() && key::is_namespaced(key) {
             let _is_noted = self.include_marker();
         }
-        let Keys { source, used, undo, peeked, expires_ms, flushes, .. } = self;
+        let Keys { source, used, undo, peeked, expires_ms, flushes, sees_locks, locked, .. } = self;
+        // A key is free only in the batch after its resolve, so that no request overtakes those that have waited. A later request of a
+        // batch ends the run instead of waiting.
+        let mut pass = |record: &Record, value: &Option<Entry>, source: &mut Source<'_, '_>| {
+            let holder = value.as_ref().and_then(AttemptId::of_lock).or_else(|| AttemptId::holding(record));
+            let Some(holder) = holder.filter(|_| !*sees_locks) else { return Ok(()) };
+            locked.get_or_insert_with(|| (key.clone(), holder));
+            source.is_over_budget = true;
+            Err(Unavailable)
+        };
         source.is_over_budget |= used.len() > source.budget.keys;
         let vacant = match used.entry(key.clone()) {
             btree_map::Entry::Vacant(vacant) => vacant,
             btree_map::Entry::Occupied(known) => {
                 let state = known.into_mut();
+                pass(&state.record, &state.value, source)?;
                 if need == ValueNeed::Required && state.holds_placeholder() {
                     state.record = source.load(key, ValueNeed::Required)?.0;
                     state.value = state.record.plain(0).and_then(Version::entry);
@@ -212,6 +231,7 @@ impl<'a, 'b> Keys<'a, 'b> {
         }
         let is_flushed = flushes.as_ref().is_some_and(|it| it.deletes(key, &record));
         let value = if is_flushed { None } else { source.value(&record) };
+        pass(&record, &value, source)?;
         if value.is_some() {
             *expires_ms = record.live(wall_ms).filter_map(|it| it.expires_ms).fold(*expires_ms, u64::min);
         }
@@ -235,6 +255,7 @@ impl<'a, 'b> Keys<'a, 'b> {
             value,
             is_changed: false,
             is_reorganized: false,
+            is_restored: false,
             is_pinned,
             is_overdue: is_pinned || is_flushed,
             is_overwritten: false,
@@ -486,6 +507,26 @@ impl View for RefCell<Keys<'_, '_>> {
         } else {
             KeyHistory::of(&state.record, watermark)
         })
+    }
+
+    fn before_lock(&self, key: &Bytes) -> Result<Bytes, Unavailable> {
+        let keys = &mut *self.borrow_mut();
+        let state = keys.state(key)?;
+        let kept = (!state.is_changed).then(|| Lock::keep(&state.record, state.value.is_some()));
+        keys.source.is_over_budget |= kept.is_none();
+        kept.ok_or(Unavailable)
+    }
+
+    fn wait_at_lock(&self, key: &Bytes) {
+        let keys = &mut *self.borrow_mut();
+        keys.sees_locks = false;
+        let _is_noted = keys.state(key);
+    }
+
+    fn restore(&self, key: &Bytes) {
+        if let Ok(state) = self.borrow_mut().state_to_change(key) {
+            state.is_restored = true;
+        }
     }
 
     fn begin_long_run(&self) -> Result<(), Unavailable> {

@@ -11,6 +11,7 @@ pub(crate) mod source;
 use crate::{
     base::ids::Lsn,
     bug::Bug,
+    changes::transaction::{Lock, SEES_LOCKS},
     limits::{BATCH_RUN_BYTES, BATCH_RUN_US, CHANGE_BYTES},
     local::replica::proposals::loaded::{NotLoaded, SlotVersion},
     local::replica::proposals::placeholders::Placeholders,
@@ -95,7 +96,7 @@ impl Run {
 
     /// Runs as many further requests as fit into the batch, in order.
     pub(crate) fn extend<'o>(
-        self,
+        mut self,
         requests: impl Iterator<Item = (OpId, &'o Operation)>,
         mode: RunMode<'_>,
         cx: &mut Context<'_>,
@@ -106,7 +107,7 @@ impl Run {
         let Run { mut results, written_bytes: mut bytes, mut is_full, .. } = self;
         let (is_large, mut tried) = (matches!(mode, RunMode::Large), results.len());
         let budget = Budget::of(is_large, cx);
-        let mut keys = Keys::new(self.slot, budget, cx);
+        let mut keys = Keys::new(self.slot, budget.clone(), cx);
         keys.used = self.keys;
         (keys.usage, keys.flushes, keys.expires_ms) = (self.usage, self.flushes, self.expires_ms);
         keys.undo = (tried > 0).then(Vec::new);
@@ -116,6 +117,7 @@ impl Run {
         for (op, Operation { key, kind, .. }) in requests {
             let request = kind.request();
             keys.borrow_mut().is_strict = matches!(kind, OperationKind::Rmw(it) if it.client_level.strict);
+            keys.borrow_mut().sees_locks = request.begins_with(SEES_LOCKS);
             // The client of a checked write must learn exactly what it has replaced, and the policy has disk space of its own.
             let runs_alone = matches!(request, RmwRequest::Replace(..)) || *key == POLICY;
             let result = match request {
@@ -136,6 +138,11 @@ impl Run {
                 is_over_budget || work > budget.read_bytes + if is_large { CHANGE_BYTES } else { 0 };
             let fits = !is_over_budget && keys.used.len() <= budget.keys && bytes <= most as isize;
             match missing {
+                _ if tried == 0
+                    && let Some((key, holder)) = keys.locked.take() =>
+                {
+                    return Err(NotRun::Locked(key, holder));
+                }
                 _ if tried == 0 && is_over_budget => return Err(budget.on_excess),
                 Some(NotLoaded::Failed(error)) if tried == 0 => return Err(NotRun::Rejected(error)),
                 Some(NotLoaded::Failed(_)) => return Err(NotRun::Loading(tried)),
@@ -155,23 +162,10 @@ impl Run {
                 break;
             }
         }
-        let Keys { used: keys, usage, flushes, expires_ms, source, .. } = keys.into_inner();
-        let Source { missing, spent_us, work, .. } = source;
-        if missing.is_some() {
-            return Err(NotRun::Loading(tried));
-        }
-        Ok(Run {
-            results,
-            spent_us,
-            keys,
-            expires_ms,
-            usage,
-            flushes,
-            work,
-            written_bytes: bytes,
-            is_full,
-            ..self
-        })
+        let Keys { used, usage, flushes, expires_ms, source, .. } = keys.into_inner();
+        (self.keys, self.usage, self.flushes, self.expires_ms) = (used, usage, flushes, expires_ms);
+        let Source { missing: None, spent_us, work, .. } = source else { return Err(NotRun::Loading(tried)) };
+        Ok(Run { results, spent_us, work, written_bytes: bytes, is_full, ..self })
     }
 
     /// No further request follows: adds the flush marker and the seals.
@@ -211,6 +205,7 @@ impl Run {
     /// A run without requests, which decides the value of a key again. `None`: its record is not loaded.
     pub(crate) fn seal(slot: Slot, key: &Bytes, cx: &mut Context<'_>) -> Option<Run> {
         let mut keys = Keys::new(slot, Budget::of(false, cx), cx);
+        keys.sees_locks = true;
         keys.state(key).ok()?.is_pinned = true;
         if keys.messages.bytes() > 0 && !keys.source.cx.config.bug.is(Bug::SealExpiresSilently) {
             // Only a request can publish `expired`. So the expired value stays, for active expiry.
@@ -338,7 +333,18 @@ fn contents(state: &KeyState, time: Hlc, cx: &Context<'_>) -> (DotSet, Payload, 
     // Clients that watch the key must not mistake a seal for a modification.
     let mut repeated =
         (!is_changed || state.is_reorganized).then(|| cx.config.bug.spoil_repeated(Repeated::of(record)));
+    let lock = Lock::within(record).filter(|_| *is_changed);
     let (ctx, payload) = match value {
+        // A lock leaves the causal versions in place, and its commit replaces only those that the prepare has seen.
+        _ if lock.is_some() || *is_changed && value.as_ref().is_some_and(Entry::is_lock) => {
+            let mut ctx = record.seen_without_causal();
+            match lock.map(|it| it.old_record()) {
+                _ if value.as_ref().is_some_and(Entry::is_lock) => {}
+                Some(old) if state.is_restored => repeated = Some(Repeated::of(&old)),
+                old => old.iter().for_each(|old| ctx.union(&old.seen)),
+            }
+            (ctx, value.clone().map_or(Payload::Delete, Payload::from))
+        }
         Some(new) if repeated.is_none() && !state.is_overwritten && record.is_renewed_by(new, wall_ms) => {
             let (renewal, ctx) = record.renew(new.expires_ms, wall_ms);
             let plain = record.live(wall_ms).find(|it| it.kind == Kind::Register).and_then(Version::entry);

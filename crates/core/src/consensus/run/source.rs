@@ -2,7 +2,7 @@
 
 use crate::{
     base::ids::Lsn,
-    changes::change::Unavailable,
+    changes::{change::Unavailable, transaction::AttemptId},
     limits::{BATCH_BYTES, SMALL_BATCH_BYTES, SMALL_RUN_BYTES, UNNEEDED_BYTES},
     local::replica::Context,
     local::replica::proposals::loaded::{NotLoaded, load_for},
@@ -17,18 +17,20 @@ use alloc::sync::Arc;
 use bytes::Bytes;
 
 /// Why a run has no result.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum NotRun {
     /// Records are being loaded for the first so many requests.
     Loading(usize),
     /// The first request is large, and must wait for its turn.
     Large,
+    /// The first request must wait until this attempt has released this key.
+    Locked(Bytes, AttemptId),
     /// The first request cannot run.
     Rejected(Rejected),
 }
 
 /// What the first request of a run may use.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 pub(crate) struct Budget {
     pub(crate) keys: usize,
     pub(crate) written_bytes: usize,
@@ -68,7 +70,7 @@ impl Source<'_, '_> {
     /// The value that the run sees in a record.
     #[inline]
     pub(crate) fn value(&self, record: &Record) -> Option<Entry> {
-        let value = record.value(self.cx.now.wall_ms)?;
+        let value = record.lock().or_else(|| record.value(self.cx.now.wall_ms))?;
         (value.expires_ms.is_none() || !self.has_outrun_clock(record)).then_some(value)
     }
 

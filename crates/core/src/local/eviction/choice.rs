@@ -6,6 +6,7 @@ use super::{Blocked, Eviction, PageGroup, Rank, Sweeps};
 use crate::{
     bug::Bug,
     changes::pages::{PageId, generation_of},
+    changes::transaction::Lock,
     limits::DEFAULT_TIMEOUT_MS,
     protocol::request::{Basis, Level, Op, Request},
     records::key::{StoredKey, is_namespaced},
@@ -81,7 +82,8 @@ impl Order {
 
     /// `None`: the key must not be evicted.
     pub fn rank(self, key: &[u8], record: &Record) -> Option<Rank> {
-        if StoredKey::parse(key) == StoredKey::Internal || record.versions.is_empty() || self.is_new(record) {
+        let is_pinned = StoredKey::parse(key) == StoredKey::Internal || record.lock().is_some();
+        if is_pinned || record.versions.is_empty() || self.is_new(record) {
             return None;
         }
         let last_expiry = record.versions.iter().try_fold(0, |last, it| Some(it.expires_ms?.max(last)));
@@ -200,8 +202,10 @@ impl Census {
     fn add_paged(&mut self, key: &[u8], record: &Record, bytes: u64) -> bool {
         let is_internal = StoredKey::parse(key) == StoredKey::Internal;
         let page = is_internal.then(|| PageId::parse(Slot::of(key), key)).flatten();
-        let mut roots =
-            record.versions.iter().filter(|it| it.typed).filter_map(|it| generation_of(&it.entry()?));
+        // The pages of a locked root are no garbage.
+        let locked = Lock::within(record).and_then(|lock| lock.old_value());
+        let values = record.versions.iter().filter(|it| it.typed).filter_map(|it| it.entry());
+        let mut roots = locked.into_iter().chain(values).filter_map(|it| generation_of(&it));
         let generation = page.map(|page| page.generation).or_else(|| roots.next());
         let Some(generation) = generation else { return false };
         if record.is_tombstone() {

@@ -4,6 +4,7 @@ use super::Replica;
 use crate::{
     base::ids::{Actor, Epoch, Lsn, MemberNumber},
     base::{rate_limit::RateLimit, small_map::SmallMap},
+    changes::change::Conditions,
     limits::{FULL_GRACE_MS, GC_CANDIDATE_MS, SILENT_MS, UNCOMPARED_COPY_KEYS},
     local::config::{Durability, ShardConfig},
     membership::{incarnations::Incarnations, layout_log::LayoutRecord, liveness::Liveness},
@@ -160,8 +161,8 @@ impl Context<'_> {
     }
 
     /// The conditions under which a change is applied in this step.
-    pub(crate) fn conditions(&self) -> crate::changes::change::Conditions {
-        crate::changes::change::Conditions::at(self.now.wall_ms)
+    pub(crate) fn conditions(&self) -> Conditions {
+        Conditions { bug: self.config.bug, ..Conditions::at(self.now.wall_ms) }
     }
 
     pub(crate) fn subscribers(&self, channel: &crate::changes::change::Channel) -> u32 {

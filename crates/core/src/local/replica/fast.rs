@@ -7,7 +7,7 @@
 //!
 //! [`Context::fast_record`] is the guard. After a [`SlowReason`] nothing has changed, and the caller takes the slow path.
 
-use super::{Context, KnownFlushes, NotedIntents, Offers, SlowReason, record::SCRATCH_BYTES};
+use super::{Context, KnownFlushes, Offers, SlowReason, record::SCRATCH_BYTES};
 use crate::{
     base::copies::Copies,
     base::ids::{Lsn, MemberNumber},
@@ -159,7 +159,6 @@ impl Context<'_> {
             RecordUse::Local => {}
             RecordUse::LocalQuorumRead { is_strict } | RecordUse::Read { is_strict } => {
                 SlowReason::Proposal.unless(!DecisionWaiters::must_wait(slot, key, is_strict, self))?;
-                SlowReason::Proposal.unless(!NotedIntents::may_delay_read(slot, key, self))?;
                 // Without its record, the key counts as older than any flush.
                 let may_be_flushed =
                     is_namespaced(key) && KnownFlushes::may_cover(slot, key, &Record::default(), self);
@@ -167,7 +166,7 @@ impl Context<'_> {
             }
             RecordUse::Write(time) => {
                 SlowReason::Proposal.unless(!self.replica.acceptor.holds_proposal(slot, key))?;
-                SlowReason::Proposal.unless(Offers::may_check(slot, key, self))?;
+                SlowReason::Proposal.unless(Offers::may_check(slot, self))?;
                 SlowReason::Backpressure.unless(self.store.admits().is_ok())?;
                 let meta = self.stored_meta(slot);
                 SlowReason::Record.unless(time > meta.fence.max(meta.watermark))?;

@@ -6,11 +6,12 @@
 use super::Context;
 use crate::{
     base::varint::front_u64,
-    changes::change::Entry,
+    changes::change::{Effect, Entry},
     changes::pages::{PageId, ROOT_BIT},
+    changes::transaction::Lock,
     protocol::message::Batch,
-    records::key::{is_flush_marker, is_hidden},
-    records::version::{Payload, Record, Version},
+    records::key::{TransactionKey, is_flush_marker, is_hidden},
+    records::version::{Payload, Record, Version, Write},
     records::{slot::Slot, storage::SpaceUse},
 };
 use bytes::Bytes;
@@ -50,13 +51,33 @@ impl Growth {
         let mut growth = Growth::default();
         for (key, record) in records {
             if let Ok(at) = batch.writes.binary_search_by(|write| write.key.cmp(key)) {
-                growth.add(key, record, &batch.writes[at].payload);
+                growth.add(key, record, &batch.writes[at]);
             }
         }
         growth
     }
 
-    fn add(&mut self, key: &[u8], record: &Record, payload: &Payload) {
+    fn add(&mut self, key: &[u8], record: &Record, write: &Write) {
+        let is_record = TransactionKey::Record.id(key).is_some();
+        // Keys must not stay locked until there is space. A lock has already paid for its new value.
+        if record.lock().is_some() && !write.is_lock() || is_record && !record.versions.is_empty() {
+            self.taken_items = self.taken_items.saturating_add(1);
+            return;
+        }
+        // A lock counts as what its commit would do.
+        let after = match &write.payload {
+            Payload::Value { bytes, typed, .. } => {
+                let value = Entry::new(bytes.clone(), None, *typed);
+                Lock::of(&value).map_or(Effect::Set(value), |lock| lock.after)
+            }
+            Payload::Delete => Effect::Delete,
+        };
+        // These writes let a transaction go on to its deletes, and leave no allowance for other keys.
+        if is_record || write.is_lock() && !matches!(after, Effect::Set(_)) {
+            self.taken_items = self.taken_items.saturating_add(1);
+            self.new_bytes = self.new_bytes.saturating_add(BYTES_PER_TAKEN_ITEM);
+            return;
+        }
         if is_flush_marker(key) {
             return;
         }
@@ -74,12 +95,12 @@ impl Growth {
             (items, bytes.saturating_add(key.len() as u64))
         };
         // An expired value counts too, so that the owners agree whatever their clocks say.
-        let old = record.plain(0).and_then(Version::entry);
-        let (old_items, old_bytes) = old.map_or((0, 0), |Entry { bytes, typed, .. }| measure(&bytes, typed));
-        let (new_items, new_bytes) = match payload {
-            Payload::Value { bytes, typed, .. } => measure(bytes, *typed),
-            Payload::Delete => (0, 0),
+        let old = match Lock::within(record) {
+            Some(lock) => lock.after.clone().on(|| lock.old_value()),
+            None => record.plain(0).and_then(Version::entry),
         };
+        let (old_items, old_bytes) = old.map_or((0, 0), |Entry { bytes, typed, .. }| measure(&bytes, typed));
+        let (new_items, new_bytes) = after.on(|| None).map_or((0, 0), |it| measure(&it.bytes, it.typed));
         self.old_bytes = self.old_bytes.saturating_add(old_bytes);
         self.new_bytes = self.new_bytes.saturating_add(new_bytes);
         self.taken_items = self.taken_items.saturating_add(old_items.saturating_sub(new_items));

@@ -23,7 +23,7 @@
 //! | `observers`, `expiries` | the namespaces with notifications or tracking, and when their keys expire |
 //! | `range_sums` | which slots have range sums, and reading them by hash |
 //! | `waiting` | tasks that wait for the disk or for a Paxos decision, and answers that wait for the commit log |
-//! | `intents` | which intents of `RENAME` are in the records |
+//! | `transactions` | which transactions across slots have a record here |
 //! | `reader` | reading a slot page by page, past damage |
 //! | `bulk` | filling an empty slot without lookups and log entries |
 //! | `transfers` | the budget of background transfers |
@@ -46,7 +46,6 @@ pub(crate) mod fast;
 mod flush_removal;
 mod flushes;
 mod growth;
-mod intents;
 mod join;
 mod key_hash;
 mod names;
@@ -62,6 +61,7 @@ mod scrub_pace;
 pub(crate) mod size;
 mod slot_meta;
 mod slow_reason;
+mod transactions;
 pub(crate) mod uses;
 
 pub(crate) mod proposals;
@@ -76,17 +76,18 @@ pub(crate) use fast::{Overwrite, RecordUse};
 pub(crate) use flush_removal::FlushRemovals;
 pub(crate) use flushes::{FlushMarkers, KnownFlushes};
 pub(crate) use growth::Growth;
-pub(crate) use intents::{NotedIntents, has_lasting_internal_keys};
 pub(crate) use key_hash::key_hash;
 pub(crate) use names::{IndexState, KeySummary, NameIndexes};
 pub(crate) use observers::{ObservedSlots, UNCHANGED};
 pub(crate) use offers::Offers;
+pub(crate) use places::summed_slots;
 pub(crate) use proposals::Leases;
 pub use proposals::NamespaceReadStats;
 pub(crate) use reader::{Cursor, Progress};
 pub(crate) use record::Current;
 pub(crate) use slot_meta::Partial;
 pub use slow_reason::{SlowCounts, SlowPathStats, SlowReason};
+pub(crate) use transactions::{NotedRecord, NotedTransactions, has_lasting_internal_keys};
 pub(crate) use waiting::{DecisionWaiters, LookupResult, Parked, refusal};
 
 use super::{audit::Audits, config::ShardConfig};
@@ -116,7 +117,7 @@ pub(crate) struct Replica {
     pub(crate) offers: Offers,
     pub(crate) quotas: quota::Quotas,
     pub(crate) uses: uses::UseTracker,
-    intents: NotedIntents,
+    pub(crate) transactions: NotedTransactions,
     flushes: FlushMarkers,
     pub(crate) removals: FlushRemovals,
     names: NameIndexes,
@@ -141,6 +142,11 @@ pub(crate) struct Replica {
 }
 
 impl Replica {
+    /// Whether transactions across slots have a record here.
+    pub(crate) fn has_transactions(&self) -> bool {
+        !self.transactions.records.is_empty()
+    }
+
     pub(crate) fn new(config: &ShardConfig) -> Replica {
         Replica {
             acceptor: Acceptor::new(config.clock_floor),

@@ -41,6 +41,8 @@ pub(crate) struct KeySummary {
     /// The upper half of the digest.
     pub(crate) digest: u64,
     pub(crate) is_typed: bool,
+    /// Whether the key exists depends on a transaction.
+    pub(crate) is_locked: bool,
     /// When the last version expires.
     pub(crate) expires_ms: u64,
     /// The GC watermark from which the record may be gone.
@@ -57,6 +59,7 @@ impl KeySummary {
         Some(KeySummary {
             digest: (item.digest >> 64) as u64,
             is_typed: record.plain(cx.now.wall_ms).is_none_or(|newest| newest.typed),
+            is_locked: record.lock().is_some(),
             expires_ms: expiries.max().unwrap_or(0),
             collectable_from: item.ends().unwrap_or(Hlc(u64::MAX)),
             origin,

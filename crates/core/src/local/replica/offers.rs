@@ -3,7 +3,7 @@
 //! A coordinator stores its write only after another owner has accepted it. Until then the dot is in no record here, so this table
 //! reserves it: the key gets no other write, and a repair that brings the dot is no sign of amnesia (rule R18).
 
-use super::{Context, Current, NotedIntents, slot_meta::stored_meta};
+use super::{Context, Current, slot_meta::stored_meta};
 use crate::{
     base::{
         ids::{Dot, Lsn},
@@ -28,8 +28,8 @@ pub(crate) struct Offers {
 impl Offers {
     /// Whether this server's record and proposals show all that a write of the key must be above.
     #[inline(always)]
-    pub(crate) fn may_check(slot: Slot, key: &[u8], cx: &Context<'_>) -> bool {
-        Acceptor::undecided_keys(slot, cx).is_some() && !NotedIntents::may_delay_read(slot, key, cx)
+    pub(crate) fn may_check(slot: Slot, cx: &Context<'_>) -> bool {
+        Acceptor::undecided_keys(slot, cx).is_some()
     }
 
     /// The time above which a plain write wins over the key's open proposal, which may have been answered already (rule R36).
@@ -50,7 +50,10 @@ impl Offers {
         if record.seen.contains(write.dot) && !cx.config.bug.is(Bug::KnownOfferDeclined) {
             return Ok(());
         }
-        if !Offers::may_check(slot, &write.key, cx) {
+        // The coordinator finds the lock in its read phase, and lets the transaction finish.
+        let is_locked =
+            record.lock().is_some() || cx.acceptor().open_proposal(&write.key).is_some_and(Write::is_lock);
+        if is_locked || !Offers::may_check(slot, cx) {
             return Err(None);
         }
         let meta = cx.stored_meta(slot);

@@ -1,6 +1,6 @@
 //! Quorum reads in which only the coordinator reads a file (rule R111).
 
-use super::{Context, KnownFlushes, NotedIntents};
+use super::{Context, KnownFlushes};
 use crate::{
     Knob,
     bug::Bug,
@@ -54,7 +54,6 @@ impl ReadProof {
             && cx.steps.is_empty()
             && !cx.is_parked(slot, key)
             && !DecisionWaiters::must_wait(slot, key, is_strict, cx)
-            && !NotedIntents::may_delay_read(slot, key, cx)
             && self.holds(slot, key, cx)
             // The sums include changes that are not durable yet.
             && (!is_strict || cx.store.position_of(slot, key).is_some_and(|lsn| cx.may_answer(lsn)))

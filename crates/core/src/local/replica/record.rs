@@ -1,13 +1,12 @@
 //! Changes records. The same batch changes the sums of the slot and its number of live keys.
 
-use super::{Context, LookupResult, NameIndexes, size};
+use super::{Context, LookupResult, NameIndexes, NotedTransactions, size};
 use crate::{
     Knob,
     base::ids::Lsn,
     bug::Bug,
     knob,
     limits::RECORD_BYTES,
-    local::replica::DecisionWaiters,
     local::replica::Trees,
     protocol::{outbox::Event, request::Rejected},
     records::storage::{LoadError, Mutation, Probe, Similarity},
@@ -141,9 +140,7 @@ impl Context<'_> {
             if !new.versions.is_empty() {
                 self.value_stored(slot, key, &encoded);
             }
-            if let Some(source) = self.replica.intents.record_changed(slot, key, new, self.now.mono_ms) {
-                DecisionWaiters::resume(&(slot, source), self);
-            }
+            NotedTransactions::record_changed(slot, key, new, self);
         }
         // The buffer is reused for the next record. After a delete a large buffer is freed, because it may still contain the deleted value.
         if !new.versions.is_empty() || encoded.capacity() <= SCRATCH_BYTES {

@@ -386,8 +386,8 @@ impl Trees {
             let pause_ms = page.records.len() / RESIZE_RECORDS_PER_MS.get();
             cx.replica.trees.resize_ms = cx.now.mono_ms + pause_ms as u64;
         }
-        // Wrong counts may have kept the start from scanning this slot for intents.
-        cx.replica.intents.note_page(page, cx.now.mono_ms);
+        // Wrong counts may have kept the start from scanning this slot for transactions.
+        super::NotedTransactions::note_page(page, cx);
         match page.result {
             Ok(PageEnd::More) if in_turn => cx.replica.trees.regular = Some(count),
             Ok(PageEnd::More | PageEnd::Before(_) | PageEnd::Resume(_)) => {

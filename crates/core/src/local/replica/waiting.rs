@@ -85,11 +85,6 @@ impl DecisionWaiters {
         self.reads.contains_key(at)
     }
 
-    /// The slot of each key for which reads wait.
-    pub(super) fn slots(&self) -> impl Iterator<Item = Slot> {
-        self.reads.keys().map(|(slot, _)| *slot)
-    }
-
     pub(super) fn check_invariants(&self) {
         assert_eq!(
             self.count,

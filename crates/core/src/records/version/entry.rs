@@ -4,6 +4,9 @@ use bytes::Bytes;
 use core::hash::Hasher;
 use siphasher::sip128::{Hasher128, SipHasher24};
 
+/// The first byte of a typed value that is a [lock](crate::changes::transaction::Lock).
+pub const LOCK_TYPE: u8 = 0x7f;
+
 /// A value with its expiry.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Entry {
@@ -29,6 +32,12 @@ impl Entry {
     #[inline]
     pub fn string(bytes: Bytes, expires_ms: Option<u64>) -> Entry {
         Entry::new(bytes, expires_ms, false)
+    }
+
+    /// Whether this is the lock of a transaction, which no client may see.
+    #[inline]
+    pub fn is_lock(&self) -> bool {
+        self.typed && self.bytes.first() == Some(&LOCK_TYPE)
     }
 
     /// A 128-bit hash of the value, its expiry, and whether it has siblings.

@@ -16,6 +16,8 @@ pub(crate) struct RecordHeader {
     pub(crate) hi: Hlc,
     /// Whether there is a version.
     pub(crate) has_version: bool,
+    /// Whether its value is no string.
+    pub(crate) is_typed: bool,
     /// The instant from which the version is hidden, in wall-clock milliseconds.
     pub(crate) expires_ms: Option<u64>,
     /// The length of the stored form before the version's dot, or of all of it if there is no version. Records with the same
@@ -44,7 +46,8 @@ impl RecordHeader {
         let mut seen = ctx.clone();
         seen.add_range(dot.actor, write.lo, dot.counter);
         let mark = Some((*time, *dot));
-        Some(RecordHeader { seen, mark, hi: *time, has_version, expires_ms, head: 0 })
+        let is_typed = matches!(write.payload, Payload::Value { typed: true, .. });
+        Some(RecordHeader { seen, mark, hi: *time, has_version, is_typed, expires_ms, head: 0 })
     }
 
     /// Whether there is a value that does not expire.

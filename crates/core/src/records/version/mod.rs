@@ -54,7 +54,7 @@ pub use clock::{PrintedClock, print_clock};
 pub use codec::ValueView;
 pub use digest::DigestKey;
 pub use dots::{COUNTER_MAX, DotRange, DotSet};
-pub use entry::Entry;
+pub use entry::{Entry, LOCK_TYPE};
 pub(crate) use header::RecordHeader;
 pub use mark::Mark;
 pub use mint::{Intent, MintError, MintInput, amnesia, mint};

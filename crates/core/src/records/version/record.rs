@@ -5,7 +5,7 @@
 //! are compared only for the mark: the only plain version that stays is the mark. The order, grouping and repetition of joins make no
 //! difference, so a record depends only on which writes it includes. The module `origin` adds the rule for a value that is decided again.
 
-use super::{COUNTER_MAX, DotRange, DotSet, Entry, Mark, Retries, mark::rank};
+use super::{COUNTER_MAX, DotRange, DotSet, Entry, LOCK_TYPE, Mark, Retries, mark::rank};
 use crate::{
     base::{ids::Dot, small_sort::SmallSort},
     time::hlc::Hlc,
@@ -62,6 +62,17 @@ impl Version {
     pub fn entry(&self) -> Option<Entry> {
         let Value::Bytes(bytes) = &self.value else { return None };
         Some(Entry::new(bytes.clone(), self.expires_ms, self.typed))
+    }
+
+    /// Replaces the value in a copy that is only read.
+    pub(crate) fn set(&mut self, Entry { bytes, expires_ms, typed, .. }: Entry) {
+        (self.value, self.expires_ms, self.typed) = (Value::Bytes(bytes), expires_ms, typed);
+    }
+
+    /// See [`Entry::is_lock`].
+    #[inline]
+    pub fn is_lock(&self) -> bool {
+        self.typed && matches!(&self.value, Value::Bytes(bytes) if bytes.first() == Some(&LOCK_TYPE))
     }
 
     /// Whether the version has expired at `wall_ms`.
@@ -134,6 +145,12 @@ impl Record {
             entry.expires_ms = self.live(wall_ms).try_fold(0, |last, it| Some(it.expires_ms?.max(last)));
         }
         Some(entry)
+    }
+
+    /// The value of the key's lock, also beside causal versions.
+    #[inline]
+    pub fn lock(&self) -> Option<Entry> {
+        self.versions.iter().find(|version| version.is_lock())?.entry()
     }
 
     /// The versions that have not expired.

@@ -118,6 +118,11 @@ impl Write {
         self.retries.as_ref().map_or(0, |retries| retries.encoded_bytes())
     }
 
+    /// See [`Entry::is_lock`].
+    pub(crate) fn is_lock(&self) -> bool {
+        matches!(&self.payload, Payload::Value { bytes, typed: true, .. } if bytes.first() == Some(&super::LOCK_TYPE))
+    }
+
     /// Whether it writes a value.
     pub(crate) fn has_value(&self) -> bool {
         matches!(self.payload, Payload::Value { .. })

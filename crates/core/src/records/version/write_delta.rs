@@ -5,7 +5,7 @@
 use super::{Payload, Record, Write};
 use crate::{
     base::varint::Reader,
-    limits::VALUE_BYTES,
+    limits::LOCK_BYTES,
     records::delta::{self, MIN_TARGET_BYTES},
 };
 use alloc::vec::Vec;
@@ -30,7 +30,7 @@ impl Write {
     /// The inverse of [`Write::compressed`]. `None`: the record lacks the base.
     pub(crate) fn expanded(&self, base: &Record) -> Option<Write> {
         self.with_value(base, |base, delta, out| {
-            delta::decode(base, &mut Reader::new(delta.clone()), VALUE_BYTES, out).is_ok()
+            delta::decode(base, &mut Reader::new(delta.clone()), LOCK_BYTES, out).is_ok()
         })
     }
 

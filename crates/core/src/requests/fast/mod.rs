@@ -119,7 +119,7 @@ impl Coordinator {
         let slot = Slot::of(key);
         // A strict read of an expired value has the expiry decided (rule R76).
         let stored = if level.strict { None } else { self.local_record(slot, key, level, cx) };
-        let mut record = Record::decode(stored?).ok()?;
+        let mut record = Record::decode(stored?).ok().filter(|record| record.lock().is_none())?;
         if tree::collectable_from(&record).is_some_and(|from| from <= cx.slot_meta(slot).watermark) {
             record = Record::default();
         }
@@ -239,7 +239,7 @@ impl Coordinator {
         let ClientRequest { origin, slot, request, .. } = client;
         let reason = reason.unwrap_or(SlowReason::Command);
         reason.unless(cx.live_owners(slot) >= request.level.need.of(cx.layout.replicas()))?;
-        let recipients = match Plan::of(slot, &request.key, request.level, &Check::Due, cx) {
+        let recipients = match Plan::of(slot, request.level, &Check::Due, cx) {
             Plan::Offer(recipients) if !cx.config.bug.spoils_offers() => Some(recipients),
             Plan::Store => None,
             _ => return Err(reason),
@@ -378,8 +378,9 @@ fn mint_overwrite(
         _ => (Payload::Delete, SpaceUse::Delete),
     };
     SlowReason::Proposal.unless(!cx.acceptor().holds_proposal(slot, &request.key))?;
-    SlowReason::Proposal.unless(Offers::may_check(slot, &request.key, cx))?;
+    SlowReason::Proposal.unless(Offers::may_check(slot, cx))?;
     let before = RecordHeader::of(stored).ok_or(SlowReason::Record)?;
+    SlowReason::Record.unless(!before.is_typed || !Record::may_have_lock(stored))?;
     let clock = time_of_write(usage, cx).or(Err(SlowReason::Backpressure))?;
     let (me, meta, epoch) = (cx.actor(), cx.slot_meta(slot), cx.layout.epoch());
     let intent = Intent::Plain { learned: &Token::EMPTY };

@@ -11,7 +11,7 @@ use crate::{
     base::ids::{Lsn, MemberNumber},
     bug::Bug,
     limits::READS_AGAIN,
-    local::replica::{Context, Current, KnownFlushes, NotedIntents, RecordUse},
+    local::replica::{Context, Current, KnownFlushes, RecordUse},
     operations::roles::healthy_stand_ins,
     operations::stand_in::StandIns,
     operations::{
@@ -134,16 +134,6 @@ impl QuorumReads<'_> {
             }
             _ => None,
         }
-    }
-
-    /// Load shedding: refuses a read that may wait for seconds, if requests for other keys are refused meanwhile.
-    pub(crate) fn shed_read(&mut self, op: OpId, cx: &mut Context<'_>) -> bool {
-        let is_shed =
-            !self.operations.admits_forwarded() && self.reading(op).is_some_and(|read| !read.answered);
-        if is_shed {
-            self.reject(op, Rejected::Overloaded, cx);
-        }
-        is_shed
     }
 
     /// The state of a read operation. `None` for other kinds, or if the operation has ended.
@@ -369,14 +359,6 @@ impl QuorumReads<'_> {
             }
             return;
         }
-        // Rule R83: this owner has stopped waiting for a rename so that stand-ins can answer. An answer of owners alone promises more.
-        if read.own.as_ref().is_some_and(|own| own.versions.is_empty())
-            && required > 1
-            && !read.has_stand_in()
-            && NotedIntents::is_overdue(slot, &operation.key, cx)
-        {
-            return self.reject(op, Rejected::Overloaded, cx);
-        }
         let same = read.answers.iter().all(|answer| answer.record.is_none());
         if same && read.outstanding.is_empty() {
             let record = read.own.take().unwrap_or_default();
@@ -391,15 +373,6 @@ impl QuorumReads<'_> {
         if strict && joined.is_too_large(crate::limits::RECORD_BYTES) {
             // No replica would store the joined record, so a later read might not return it.
             return self.reject(op, Rejected::RecordTooLarge, cx);
-        }
-        // Rule R83: this owner has answered before it accepted a rename, and another one has the empty source without the intent.
-        if joined.versions.is_empty()
-            && read.own.as_ref().is_some_and(|own| *own != joined)
-            && read.again < READS_AGAIN
-            && NotedIntents::leaving_since_ms(slot, &operation.key, cx).is_some()
-            && NotedIntents::delays_read(slot, &operation.key, &joined, strict, cx)
-        {
-            return self.restart_read(op, cx);
         }
         read.joined = Some(joined);
         if !strict || cx.config.bug.is(Bug::ReadRepairNotAwaited) {

@@ -10,7 +10,7 @@ use crate::{
     limits::SNAPSHOT_PAGE_BYTES,
     local::replica::proposals::held::Unsettled,
     protocol::message::Batch,
-    records::key::{self, Database, Namespace, POLICY, RenameKey, StoredKey},
+    records::key::{self, Database, Namespace, POLICY, StoredKey, TransactionKey},
     records::slot::Slot,
     records::storage::{LoadError, PinnedCell, PinnedRecords},
     records::version::{Record, Value, Write},
@@ -78,7 +78,7 @@ impl RowWriter {
         }
     }
 
-    /// Adds a record. Of a long one, only the first byte of each value stays. A root stays whole, because it tells the size.
+    /// Adds a record. Of a long one, only the first byte of each value stays. A root stays whole, because it tells the size, and so does a lock.
     fn push_head(&mut self, key: &[u8], stored: Bytes) -> Result<bool, LoadError> {
         self.read_bytes += stored.len();
         if stored.len() <= self.listed_bytes {
@@ -89,6 +89,7 @@ impl RowWriter {
         let (mut omitted_bytes, mut head) = (0, Vec::new());
         for version in &mut record.versions {
             if version.entry().as_ref().and_then(generation_of).is_none()
+                && !version.is_lock()
                 && let Value::Bytes(value) = &mut version.value
             {
                 omitted_bytes += value.len().saturating_sub(1);
@@ -117,7 +118,9 @@ impl PinnedState {
                     .filter(|write| write.key != POLICY);
                 rows.push_writes(writes.map(|write| (0, (&write.key, Some(write)))).skip(*skipped as usize));
             }
-            SnapshotQuestion::Intents(_, skipped) => self.list_intents(cell, *skipped, &mut rows)?,
+            SnapshotQuestion::Transactions(_, skipped) => {
+                self.list_transactions(cell, *skipped, &mut rows)?
+            }
             SnapshotQuestion::List(_, slots, after) | SnapshotQuestion::ListValues(_, slots, after) => {
                 for &slot in slots {
                     if !self.list(slot, after.as_ref().filter(|after| after.slot == slot), &mut rows)? {
@@ -143,12 +146,12 @@ impl PinnedState {
         Ok(rows.out.into())
     }
 
-    fn list_intents(&self, cell: Slot, skipped: u64, rows: &mut RowWriter) -> Result<(), LoadError> {
+    fn list_transactions(&self, cell: Slot, skipped: u64, rows: &mut RowWriter) -> Result<(), LoadError> {
         let mut found = 0;
         for slot in Slot::of_cell(cell.cell()) {
-            for record in self.records.scan(slot, &RenameKey::Intent.key(slot.number(), 0)) {
+            for record in self.records.scan(slot, &TransactionKey::RenameIntent.key(slot.number(), 0)) {
                 let (key, stored) = record?;
-                if RenameKey::Intent.id(&key).is_none() {
+                if !TransactionKey::needs_finishing(&key) {
                     break;
                 }
                 if Record::decode(stored).map_err(|_| LoadError::Damaged)?.versions.is_empty() {

@@ -12,12 +12,14 @@
 //! | `service` | takes a snapshot for a client, and passes the client's questions to the owners |
 //! | `reader` | in the client: joins the pins of a majority |
 
+mod committed;
 mod lookup;
 mod pins;
 mod query;
 mod reader;
 mod service;
 
+pub use committed::Committed;
 pub use query::{Position, SnapshotQuery, SnapshotQuestion, SnapshotSources};
 pub use reader::{JoinedRecord, NoMajority, SnapshotReader, SnapshotRelay};
 pub(crate) use service::SnapshotService;

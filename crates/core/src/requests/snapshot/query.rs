@@ -66,8 +66,8 @@ pub enum SnapshotQuestion {
     Hold(u64),
     /// Ends that pause. The answer is [`SnapshotSources`] with the members whose pause has lasted.
     Release,
-    /// The keys of a member's intents of `RENAME` that have a value, without this many at the front.
-    Intents(MemberNumber, u64),
+    /// The keys of a member's records of transactions that have a value, without this many at the front.
+    Transactions(MemberNumber, u64),
     /// The writes of a member's predecessors in chains, without this many at the front.
     Predecessors(MemberNumber, u64),
 }
@@ -83,7 +83,7 @@ impl SnapshotQuestion {
         match self {
             Self::Take(_) | Self::Resume | Self::Keep | Self::End | Self::Hold(_) | Self::Release => None,
             Self::Proposals(it, _)
-            | Self::Intents(it, _)
+            | Self::Transactions(it, _)
             | Self::Predecessors(it, _)
             | Self::List(it, ..)
             | Self::ListValues(it, ..)
@@ -119,7 +119,7 @@ impl SnapshotQuery {
             SnapshotQuestion::Records(_, keys) => (7, keys.len() as u64),
             SnapshotQuestion::Hold(wait_ms) => (8, *wait_ms),
             SnapshotQuestion::Release => (9, 0),
-            SnapshotQuestion::Intents(_, skipped) => (10, *skipped),
+            SnapshotQuestion::Transactions(_, skipped) => (10, *skipped),
             SnapshotQuestion::Predecessors(_, skipped) => (11, *skipped),
             SnapshotQuestion::ListValues(_, slots, _) => (12, slots.len() as u64),
         };
@@ -168,7 +168,7 @@ impl SnapshotQuery {
             7 => SnapshotQuestion::Records(member, list(input, number, key)?),
             8 if number <= SNAPSHOT_WAIT_MS => SnapshotQuestion::Hold(number),
             9 => SnapshotQuestion::Release,
-            10 => SnapshotQuestion::Intents(member, number),
+            10 => SnapshotQuestion::Transactions(member, number),
             11 => SnapshotQuestion::Predecessors(member, number),
             _ => return Err(Malformed),
         };
@@ -247,7 +247,7 @@ mod tests {
             (Predecessors(member, 7), &[11, 2, 7]),
             (Hold(50), &[8, 0, 50]),
             (Release, &[9, 0, 0]),
-            (Intents(member, 7), &[10, 2, 7]),
+            (Transactions(member, 7), &[10, 2, 7]),
             (Take(50), &[0, 0, 50]),
             (Resume, &[1, 0, 0]),
             (Keep, &[2, 0, 0]),

@@ -10,7 +10,7 @@ use crate::{
     base::varint::{Malformed, Reader},
     changes::flush::FlushMarker,
     limits::{CELLS, SNAPSHOT_PAGE_BYTES},
-    records::key::{self, RenameKey},
+    records::key::{self, TransactionKey},
     records::slot::Slot,
     records::version::{Record, Write},
 };
@@ -238,19 +238,19 @@ impl<R: SnapshotRelay> SnapshotReader<R> {
         })
     }
 
-    /// The keys of the intents of `RENAME` that may have a value.
-    pub fn intent_keys(&mut self) -> Result<BTreeSet<Bytes>, NoMajority> {
+    /// The keys of the records of transactions that may have a value, and of the intents that older releases have left.
+    pub fn transaction_keys(&mut self) -> Result<BTreeSet<Bytes>, NoMajority> {
         self.with_failover(|reader| {
             let mut members = BTreeSet::<MemberNumber>::new();
             for slot in &reader.slots {
                 members.extend(reader.majority(*slot)?);
             }
             let mut keys = BTreeSet::from_iter(
-                reader.adopted.keys().filter(|key| RenameKey::Intent.id(key).is_some()).cloned(),
+                reader.adopted.keys().filter(|key| TransactionKey::needs_finishing(key)).cloned(),
             );
             for member in members {
                 let mut count = 0;
-                while reader.rows(SnapshotQuestion::Intents(member, count), |key, _, _| {
+                while reader.rows(SnapshotQuestion::Transactions(member, count), |key, _, _| {
                     count += 1;
                     keys.insert(key);
                     Ok(())

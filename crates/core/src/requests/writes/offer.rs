@@ -44,7 +44,7 @@ pub(crate) enum Plan {
 
 impl Plan {
     /// The plan for a plain write.
-    pub(crate) fn of(slot: Slot, key: &[u8], level: Level, check: &Check, cx: &Context<'_>) -> Plan {
+    pub(crate) fn of(slot: Slot, level: Level, check: &Check, cx: &Context<'_>) -> Plan {
         let (majority, me) = (majority(level), cx.config.me);
         let is_alone = cx.layout.owners(slot).len() == 1
             || level.need == Need::LocalQuorum && cx.needed(slot, level.need) == 1;
@@ -61,7 +61,7 @@ impl Plan {
         if !level.is_owners_only() && cx.tally(slot, majority, live.clone()) < needed {
             return Plan::Waive;
         }
-        if *check == Check::ByReadPhase || !cx.owns(slot) || !Offers::may_check(slot, key, cx) {
+        if *check == Check::ByReadPhase || !cx.owns(slot) || !Offers::may_check(slot, cx) {
             return Plan::ReadPhase;
         }
         let completes = |owner: &MemberNumber| {
@@ -77,7 +77,7 @@ impl Operation {
     pub(crate) fn plan(&self, cx: &Context<'_>) -> Plan {
         match &self.kind {
             OperationKind::Write(write) if write.basis == Basis::Plain => {
-                Plan::of(self.slot, &self.key, self.level, &write.check, cx)
+                Plan::of(self.slot, self.level, &write.check, cx)
             }
             _ => Plan::Store,
         }

@@ -9,6 +9,7 @@ mod expiry;
 mod garbage;
 mod large;
 mod leases;
+mod locks;
 mod long_values;
 mod proposing;
 mod renames;

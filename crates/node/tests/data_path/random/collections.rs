@@ -231,7 +231,7 @@ fn keys_of(words: &[Vec<u8>]) -> Vec<Bytes> {
 }
 
 /// Whether a command names keys of several slots.
-pub fn crosses_slots(words: &[Vec<u8>]) -> bool {
+fn crosses_slots(words: &[Vec<u8>]) -> bool {
     keys_of(words).windows(2).any(|pair| Slot::of(&pair[0]) != Slot::of(&pair[1]))
 }
 

@@ -1,6 +1,6 @@
 //! Replies about collections that may differ from those of Redis: the order of sets, scans, and random picks.
 
-use super::{collections::crosses_slots, compare::Verdict, large::LARGE};
+use super::{compare::Verdict, large::LARGE};
 use clockwise_wire::resp::Reply;
 
 /// Judges two replies that are not the same. `before`: our reply to the command before, if that is the one which
@@ -9,9 +9,6 @@ pub fn judge(words: &[Vec<u8>], before: Option<&Reply>, ours: &Reply, theirs: &R
     let name = String::from_utf8_lossy(&words[0]).to_ascii_lowercase();
     let has = |word: &str| words.iter().skip(2).any(|other| other.eq_ignore_ascii_case(word.as_bytes()));
     let is_same = match (name.as_str(), ours, theirs) {
-        (_, Reply::Error(text), _) if text.starts_with(b"CROSSSLOT") && crosses_slots(words) => {
-            return Some(Verdict::Apart);
-        }
         // Redis 7.0 lets such a timeout overflow.
         (_, Reply::Error(ours), Reply::Error(theirs)) if ours == "ERR timeout is out of range" => {
             theirs == "ERR timeout is negative"

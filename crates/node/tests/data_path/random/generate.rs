@@ -168,13 +168,23 @@ fn next(it: &mut Draft, state: State) -> Words {
         1..5 => Family::String,
         _ => it.focus,
     };
-    let words = made(it, family);
+    let mut words = made(it, family);
+    while state == State::Queuing && is_apart_from_transactions(&words) {
+        words = made(it, family);
+    }
     // Redis 7.0 refuses blocking commands in scripts.
     if family != Family::String && it.once_in(8) && !pops::may_wait(&words) {
         collections::in_script(words, &mut it.random)
     } else {
         words
     }
+}
+
+/// In the sharded keyspace, a transaction with keys refuses these commands, or runs them after its commit.
+fn is_apart_from_transactions(words: &Words) -> bool {
+    let is = |at: usize, name: &str| words.get(at).is_some_and(|it| it.eq_ignore_ascii_case(name.as_bytes()));
+    ["flushall", "flushdb", "keys", "scan", "randomkey", "dbsize"].iter().any(|name| is(0, name))
+        || is(0, "object") && is(1, "idletime")
 }
 
 /// Makes a command of a family.

@@ -55,8 +55,7 @@ pub fn may_wait(words: &Words) -> bool {
     clockwise_commands::find(&words[0]).is_some_and(|spec| spec.has_flag(clockwise_commands::Flag::Blocking))
 }
 
-/// The commands that keep a blocking pop outside a transaction from waiting: a push to its last key, and the pop. Nothing, if
-/// only Redis would wait.
+/// The commands that keep a blocking pop outside a transaction from waiting: a push to its last key, and the pop.
 pub fn without_waiting(words: Words) -> Vec<Words> {
     match Call::parse(&Args::from_slices(&words.iter().map(Vec::as_slice).collect::<Vec<_>>())) {
         Ok(Call { command: Command::Steps(Steps::Pop(pop)), spec }) if pop.timeout != PopTimeout::NoWait => {
@@ -68,7 +67,6 @@ pub fn without_waiting(words: Words) -> Vec<Words> {
             };
             vec![push.iter().map(|word| word.to_vec()).collect(), words]
         }
-        Err(error) if error.text().starts_with("CROSSSLOT") => Vec::new(),
         _ => vec![words],
     }
 }

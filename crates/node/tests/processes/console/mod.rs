@@ -40,9 +40,6 @@ fn the_console_shows_a_cluster_through_a_failure_and_a_join() {
     write_keys(&cluster);
     let mut client = cluster.pipe(0);
     assert_eq!(client.call(&[b"CLIENT", b"SETNAME", MARKUP.as_bytes()]).unwrap(), ok());
-    for command in [&[&b"MULTI"[..]][..], &[b"DEL", b"a"], &[b"DEL", b"b"], &[b"EXEC"]] {
-        client.call(command).unwrap();
-    }
     assert_eq!(cluster.call_when_able(0, &["ACL", "SETUSER", MARKUP, "off", &format!("~{MARKUP}")]), ok());
 
     browser.step("allWell");

@@ -34,7 +34,6 @@ async function allWell(tab) {
   const { markup } = tab.facts;
   await tab.open("overview");
   await tab.sees("main", "Healthy", "4 of 4", "Whole 16,384", /Yes s1 s2 s3 s4/);
-  await tab.sees("Weaker than Redis", "Non-atomic transactions", "hash tag", markup);
   await tab.shoot("well overview");
   await tab.open("servers?server=s1");
   await tab.sees("Server s1", `Rack ${markup}`);

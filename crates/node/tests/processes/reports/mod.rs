@@ -11,7 +11,6 @@ mod states;
 mod team_health;
 mod team_load;
 mod team_view;
-mod weakenings;
 mod web_pages;
 
 use crate::harness::{

@@ -15,8 +15,7 @@ fn the_command_line_adds_lists_changes_and_removes() {
     let added = json("namespace add app --max-size 1MiB --eviction all");
     assert_eq!(added["url"], format!("redis://app:{}@{server}", added["password"].as_str().unwrap()));
     let mut client = Client::connect(cluster.plain(0));
-    expect(&mut client, "SMOVE a b m => CROSSSLOT");
-    assert!(run("status").out.contains("clockwise namespace add"));
+    expect(&mut client, "EVAL return(1) 2 a b => CROSSSLOT");
     expect(&mut client, &format!("{} => OK; SET k v => OK", auth(&added)));
     let info = client.text("INFO");
     for line in

@@ -29,6 +29,7 @@ pub(super) fn routes() -> Router<Arc<dyn Served>> {
         .route("/v1/keys/hot", route_of(KeyReport::Hot))
         .route("/v1/keys/largest", route_of(KeyReport::Largest))
         .route("/v1/keys/siblings", route_of(KeyReport::Siblings))
+        .route("/v1/keys/locked", route_of(KeyReport::Locked))
         .route("/v1/keys/search", route_of(KeyReport::Search))
         .route("/v1/keys/key", get(one_key::serve))
         .route("/v1/keys/prefixes", get(prefixes))

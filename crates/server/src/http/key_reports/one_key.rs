@@ -15,8 +15,8 @@ use crate::{
     reports::version_view::{self, VersionView},
 };
 use axum::{extract::State, http::request::Parts, response::Response};
-use clockwise_admin::view::KeyName;
-use clockwise_commands::collection::{Collection, ValueType};
+use clockwise_admin::view::{KeyName, LockView};
+use clockwise_commands::collection::Collection;
 use clockwise_core::{
     placement::layout::Layout,
     protocol::request::{Holding, Op, Outcome},
@@ -42,6 +42,9 @@ struct KeyDetail<'a> {
     tombstone: bool,
     /// Why the read has failed. The values are then those of the owners that have answered.
     read_error: Option<String>,
+    /// The lock that the failed read has waited for. The values are those before it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lock: Option<LockView>,
     context: Option<String>,
     values: Vec<ValueDetail<'a>>,
     /// `None` for a user without the right to `CW.EXPLAIN`.
@@ -117,6 +120,8 @@ pub(super) async fn serve(State(served): State<Arc<dyn Served>>, head: Parts) ->
         (other, None) => return Err(Failure::of(&other)),
     };
     let (clock_threshold, wall_ms) = (keys.settings().clock_threshold, keys.wall_ms());
+    let (lock, record) =
+        (version_view::lock_of(&record, &layout, wall_ms), version_view::before_lock(record));
     let versions = version_view::Viewer { layout: Some(&layout), clock_threshold, wall_ms };
     let has_context = read_error.is_none() && !key::is_namespaced(&key);
     let sealed = if has_context { record.token().seal(&layout.spec().token_key, &key).ok() } else { None };
@@ -138,6 +143,7 @@ pub(super) async fn serve(State(served): State<Arc<dyn Served>>, head: Parts) ->
         epoch: layout.epoch().0,
         tombstone: values.is_empty() && !record.is_empty(),
         read_error,
+        lock,
         context: sealed.map(|sealed| context::to_text(&sealed)),
         values,
         owners: holdings.as_ref().map(|holdings| holdings.iter().map(owner).collect()),
@@ -198,7 +204,7 @@ fn owner(holding: &Holding, key: &[u8], layout: &Layout, viewer: &version_view::
     let digest = record.map(|record| layout.spec().digest_key.digest(Slot::of(key), key, record));
     let versions = record.into_iter().flat_map(|record| record.versions.iter().map(move |it| (record, it)));
     let held = |(record, version)| HeldVersion {
-        r#type: version_view::type_of(version).map(ValueType::name),
+        r#type: version_view::type_name(version),
         version: version_detail(record, version, viewer),
     };
     OwnerDetail {

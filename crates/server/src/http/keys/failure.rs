@@ -206,6 +206,10 @@ impl Failure {
                 "overloaded",
                 "too much is in flight, or a disk or server is too slow; nothing was applied",
             ),
+            Rejected::Locked => unavailable(
+                "locked",
+                "a transaction across slots has held the key for too long; `clockwise keys --locked` shows it",
+            ),
             Rejected::Damaged => Failure {
                 retry_after_s: Some(10),
                 ..unavailable(
@@ -269,6 +273,7 @@ mod tests {
             Rejected::BadContext,
             Rejected::NotReady,
             Rejected::Damaged,
+            Rejected::Locked,
             Rejected::BadRequest,
             Rejected::ReadTimeout { required: 2, acked: 1 },
         ];

@@ -8,7 +8,7 @@ use crate::{
     access::audit::{Actor, Audit, AuditContext, AuditEvent, text},
     driver::Driver,
     state::queues::Control,
-    telemetry::{ClientDescription, namespace_clients::Total},
+    telemetry::namespace_clients::Total,
 };
 use clockwise_admin::view::FlushView;
 use clockwise_commands::{ChangeResult, CommandSpec, Flag, FlushScope, resolve};
@@ -78,13 +78,14 @@ impl Connection {
     #[cold]
     pub(crate) fn record_flush(&self, driver: &Driver, scope: FlushScope) {
         let (session, shared) = (&self.session, &driver.shared);
-        let client =
-            ClientDescription::new(self.remote, &session.name, &session.library, session.login.name());
+        // A client's text must not steer a terminal or forge a line.
+        let [name, user] = [&session.name[..], session.login.name()]
+            .map(|it| it[..it.len().min(128)].escape_ascii().to_string());
         let flush = FlushView {
             time_ms: driver.reading.now.wall_ms,
             namespace: session.login.namespace().map(str::to_owned),
             database: if let FlushScope::Database(number) = scope { Some(number) } else { None },
-            client: Some(client.into()),
+            client: Some(clockwise_admin::view::FlushClient { user, address: self.remote.to_string(), name }),
         };
         if let Some(counters) = session.login.counters() {
             counters.add(Total::Flushes, 1);

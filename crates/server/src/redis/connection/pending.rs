@@ -47,8 +47,8 @@ pub(crate) enum PendingWork {
     Round(Vec<Seq>),
     /// `GET`s of a namespace that have run, and wait for their slot check.
     CheckedGets(Box<UncheckedValues>),
-    /// The waves of a transaction.
-    Waves,
+    /// The commit of a transaction.
+    Commit,
     /// `INFO`, which waits for the number of keys.
     Info(Option<Box<Report>>),
     /// `CLIENT LIST`.

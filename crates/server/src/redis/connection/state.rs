@@ -45,9 +45,8 @@ use crate::{
     },
     state::queues::{Port, Seq},
     system::transport::{Output, Transport},
-    telemetry::ClientDescription,
 };
-use clockwise_commands::{Call, Weakening};
+use clockwise_commands::Call;
 use clockwise_commands::{CommandSpec, position_of};
 use clockwise_core::protocol::request::Level;
 use clockwise_core::records::slot::Slot;
@@ -334,14 +333,6 @@ impl Connection {
             + watched
             + self.subscriber.as_ref().map_or(0, |subscriber| subscriber.memory_bytes())
             + self.input
-    }
-
-    /// Counts the guarantees of Redis that a command of this client did not get.
-    pub(crate) fn record_weakenings(&self, shared: &Shared, weakenings: &[Weakening], command: &str) {
-        let session = &self.session;
-        let client =
-            || ClientDescription::new(self.remote, &session.name, &session.library, session.login.name());
-        weakenings.iter().for_each(|weakening| shared.weakenings.record(*weakening, command, client));
     }
 
     /// Whether an edit of the policy or a command about subscriptions has no reply yet. No other barrier has this form.

@@ -43,6 +43,14 @@ impl Written {
         self.note(key, share.clamp(2 * key.len() + 4, WRITTEN_CONNECTION_BYTES));
     }
 
+    /// Remembers the keys of a transaction across slots, which other servers write. A majority has their locks.
+    pub(crate) fn committed(&mut self, keys: &[Bytes], connections: usize, shared: &Shared) {
+        if let Some(topology) = keys.first().and_then(|_| shared.topology()) {
+            keys.iter().for_each(|key| self.note_write(key, connections));
+            self.acknowledged(topology.layout.replicas() / 2 + 1);
+        }
+    }
+
     /// How many other servers are known to have the writes.
     pub(crate) fn replicas(&self, shared: &Shared) -> usize {
         self.copies.unwrap_or_else(|| copies(shared).1).saturating_sub(1)

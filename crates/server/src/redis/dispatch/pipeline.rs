@@ -180,7 +180,7 @@ fn run_in_order(
             },
         };
         // A client can delay its transaction for any time, so the right to administer is checked again after `EXEC`.
-        // But a wave may already have applied a write such as `PFDEBUG`, which must not be parsed and run again.
+        // But the commit may already have applied a write such as `PFDEBUG`, which must not be parsed and run again.
         let checked =
             next.take().filter(|call| !call.spec.has_flag(Flag::Admin) || call.spec.has_flag(Flag::Write));
         let call = match checked.map_or_else(|| check_and_parse(handler, &args), Ok) {
@@ -398,7 +398,7 @@ fn may_reply(handler: &Handler<'_>) -> bool {
 enum Due {
     /// A command of a transaction.
     Next(Call, Args),
-    /// The waves of a transaction are running, or wait for earlier commands.
+    /// The commit of a transaction is running, or waits for earlier commands.
     Later,
     /// Nothing.
     Nothing,
@@ -411,12 +411,11 @@ impl Handler<'_> {
         while let Some(due) = &mut self.client.due {
             match due.execution.next_step() {
                 ExecStep::Command(call, args) => return Due::Next(call, args),
-                ExecStep::Waves => {
-                    self.start_waves();
+                ExecStep::Commit => {
+                    self.start_commit();
                     return Due::Later;
                 }
-                ExecStep::Array(replies, weakenings) => {
-                    self.client.record_weakenings(&self.driver.shared, &weakenings, "exec");
+                ExecStep::Array(replies) => {
                     self.metric = Metric::Connection;
                     self.reply(|writer| writer.array(replies));
                 }
@@ -429,8 +428,8 @@ impl Handler<'_> {
         Due::Nothing
     }
 
-    /// Starts the waves that are due, unless they are running or must wait.
-    fn start_waves(&mut self) {
+    /// Starts the commit, unless it is running or must wait.
+    fn start_commit(&mut self) {
         if !self.client.replies.is_empty() {
             return;
         }
@@ -438,12 +437,12 @@ impl Handler<'_> {
             return self.queues.paused.push(self.connection);
         }
         let env = environment(&self.client.session, self.driver);
-        let runner = self.client.due.as_mut().and_then(|due| due.execution.start_waves(env));
+        let runner = self.client.due.as_mut().and_then(|due| due.execution.start_commit(env));
         self.metric = Metric::Exec;
         self.client.wrote = true;
         self.begin_run(
-            PendingWork::Waves,
-            PendingRun::new(runner.expect("running waves have a place"), true),
+            PendingWork::Commit,
+            PendingRun::new(runner.expect("a running commit has a place"), true),
         );
         self.drive_runs();
     }

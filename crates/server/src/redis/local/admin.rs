@@ -16,9 +16,6 @@ pub(crate) fn run(command: AdminCommand, login: &Login, shared: &Shared) -> Loca
         AdminCommand::Status => {
             let mut status = crate::reports::status::status(shared);
             login.keys().filter_errors(&mut status.metrics.traffic);
-            if hides_clients() {
-                status.weakenings.iter_mut().for_each(|weakening| weakening.hide_clients());
-            }
             LocalReply::json(&status)
         }
         AdminCommand::History => {

@@ -3,13 +3,13 @@
 use super::{dump, kind::ReplyKind, values::context_of};
 use crate::driver::Driver;
 use crate::{
-    redis::session::next_seed,
     reports::collection_view,
     reports::version_view::{
-        VersionView, Viewer, bytes_of, collection_of, has_collection, summary_of, type_of,
+        VersionView, Viewer, bytes_of, collection_of, has_collection, lock_of, summary_of, type_name,
     },
     state::Shared,
     system::clock::Reading,
+    system::random::next_seed,
 };
 use bytes::Bytes;
 use clockwise_commands::{ChangeResult, Draft, Failure, Publication, collection::WRONG_TYPE};
@@ -225,7 +225,7 @@ pub(super) fn versions<'a>(
 
 fn type_field(version: &Version, writer: &mut ReplyWriter<'_>) {
     field("type", writer);
-    writer.optional(type_of(version).map(|value_type| value_type.name().as_bytes()));
+    writer.optional(type_name(version).map(str::as_bytes));
 }
 
 /// Two fields: `dot` and `kind`.
@@ -273,7 +273,9 @@ fn explain(key: &[u8], explanation: &Explanation, driver: &Driver, writer: &mut 
 }
 
 fn explain_one((slot, key): (Slot, &[u8]), holding: &Holding, driver: &Driver, writer: &mut ReplyWriter<'_>) {
-    writer.map(10);
+    let lock = holding.record.as_ref().zip(layout(driver));
+    let lock = lock.and_then(|(record, layout)| lock_of(record, layout, driver.reading.now.wall_ms));
+    writer.map(10 + usize::from(lock.is_some()));
     field("member", writer);
     writer.bulk(holding.member.to_string().as_bytes());
     field("node", writer);
@@ -314,5 +316,18 @@ fn explain_one((slot, key): (Slot, &[u8]), holding: &Holding, driver: &Driver, w
     for (name, count) in counts {
         field(name, writer);
         number(u64::from(count), writer);
+    }
+    if let Some(lock) = lock {
+        field("lock", writer);
+        writer.map(4);
+        field("transaction", writer);
+        writer.bulk(lock.transaction.as_bytes());
+        field("age_ms", writer);
+        number(lock.age_ms, writer);
+        field("primary_slot", writer);
+        number(lock.primary_slot.into(), writer);
+        field("primary_owners", writer);
+        writer.array(lock.primary_owners.len());
+        lock.primary_owners.iter().for_each(|owner| writer.bulk(owner.as_bytes()));
     }
 }

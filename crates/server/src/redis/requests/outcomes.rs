@@ -178,7 +178,10 @@ impl Handler<'_> {
         places.into_iter().zip(results).for_each(|(seq, result)| self.answer(seq, result, 1));
     }
 
-    fn end_run(&mut self, seq: Seq, RunEnd { ending, rendered, weakenings, flushes }: RunEnd) {
+    fn end_run(&mut self, seq: Seq, RunEnd { ending, rendered, transactions, flushes }: RunEnd) {
+        self.driver.metrics.transaction_commits.add(transactions.commits.into());
+        self.driver.metrics.transaction_retries.add(transactions.retries.into());
+        self.client.written.committed(&transactions.keys, self.connections, &self.driver.shared);
         flushes.into_iter().for_each(|scope| self.client.record_flush(self.driver, scope));
         let run = self.client.runs.open.remove(&seq).expect("the caller has driven it");
         if let Some(share) = run.share {
@@ -187,7 +190,6 @@ impl Handler<'_> {
         }
         self.driver.shared.client_memory.gathered(self.client.id);
         let pending = self.client.replies.get_mut(seq).expect("a runner keeps the place of its command");
-        let name = pending.metric.label();
         match (&mut pending.work, ending, rendered) {
             (.., Some(bytes)) => {
                 self.finish_run(seq, Rendered { bytes, verdict: Verdict::Done, requests: 1 })
@@ -201,7 +203,7 @@ impl Handler<'_> {
                     self.answer(seq, result, 1);
                 }
             }
-            (PendingWork::Waves, ending, _) => self.end_waves(seq, ending),
+            (PendingWork::Commit, ending, _) => self.end_commit(seq, ending),
             (PendingWork::Info(report), ending, _) => {
                 let report = report.take().expect("a count ends once");
                 let tally = |counted| {
@@ -236,7 +238,6 @@ impl Handler<'_> {
                 self.answer(seq, result, run.requests);
             }
         }
-        self.client.record_weakenings(&self.driver.shared, &weakenings, name);
         self.account();
     }
 
@@ -255,12 +256,12 @@ impl Handler<'_> {
         }
     }
 
-    fn end_waves(&mut self, seq: Seq, ending: Ending) {
-        if let Ok(Answer::Results(results)) = &ending {
-            results.iter().flatten().for_each(|result| self.client.audit_scripts(self.driver, result));
-        }
-        let execution = &mut self.client.due.as_mut().expect("waves belong to a transaction").execution;
-        let ended = execution.end_waves(ending, |failure| self.driver.shared.explain(failure));
+    fn end_commit(&mut self, seq: Seq, ending: Ending) {
+        let ending = ending
+            .and_then(Answer::into_result)
+            .inspect(|result| self.client.audit_scripts(self.driver, result));
+        let execution = &mut self.client.due.as_mut().expect("a commit belongs to a transaction").execution;
+        let ended = execution.end_commit(ending);
         self.client.runs.reply_bytes += execution.result_bytes();
         match ended {
             // The commands write the reply, each in its turn.

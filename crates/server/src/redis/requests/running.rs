@@ -241,12 +241,12 @@ impl RunHost<'_, '_> {
 }
 
 fn end_of(runner: &Runner, ending: Ending, protocol: Protocol) -> RunEnd {
-    let (weakenings, flushes) = (runner.weakenings().to_vec(), runner.flushes().to_vec());
+    let (transactions, flushes) = (runner.transactions().clone(), runner.flushes().to_vec());
     let result = match ending {
         Ok(Answer::Result(result @ ChangeResult::Reply(_))) if runner.is_slow() && !result.is_error() => {
             result
         }
-        ending => return RunEnd { ending, rendered: None, weakenings, flushes },
+        ending => return RunEnd { ending, rendered: None, transactions, flushes },
     };
     let mut bytes = Vec::new();
     result.write(&mut ReplyWriter::new(&mut bytes, protocol));
@@ -255,9 +255,9 @@ fn end_of(runner: &Runner, ending: Ending, protocol: Protocol) -> RunEnd {
             format!("TOOLARGE the reply would be longer than {} MiB", WHOLE_REPLY_BYTES >> 20).into(),
         );
         let ending = Err(if runner.may_be_refused() { failure } else { failure.in_part() });
-        return RunEnd { ending, rendered: None, weakenings, flushes };
+        return RunEnd { ending, rendered: None, transactions, flushes };
     }
     // The client's memory is counted by capacity.
     bytes.shrink_to_fit();
-    RunEnd { ending: Ok(Answer::Results(Vec::new())), rendered: Some(bytes), weakenings, flushes }
+    RunEnd { ending: Ok(Answer::Results(Vec::new())), rendered: Some(bytes), transactions, flushes }
 }

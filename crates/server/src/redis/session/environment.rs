@@ -1,10 +1,7 @@
 //! What a runner learns of the session and the cluster.
 
-use super::{random::next_seed, settings::Session};
-use crate::{
-    driver::Driver,
-    settings::{NonAtomicTransactions, WritesInPieces},
-};
+use super::settings::Session;
+use crate::driver::Driver;
 use clockwise_commands::{Environment, find};
 
 /// The settings for a command that starts now.
@@ -18,13 +15,10 @@ pub(crate) fn environment(session: &Session, driver: &Driver) -> Environment {
             .chosen
             .timeout_ms
             .filter(|chosen| *chosen != shared.run_time.requests().timeout_ms),
-        replicas: driver.core().map_or(0, |core| core.layout().replicas()),
         closes_when_cut_off: settings.closes_when_cut_off() && session.login.is_confined(),
-        refuses_non_atomic: settings.non_atomic_transactions == NonAtomicTransactions::Refuse,
-        refuses_pieces: settings.writes_in_pieces == WritesInPieces::Refuse,
         number: session.database.namespace().map(|_| session.writes.next()),
         has_all_keys: session.database.namespace().is_some() && has_all_keys(session),
-        ..Environment::with_defaults(next_seed())
+        ..driver.environment()
     }
     .within(session.database)
 }

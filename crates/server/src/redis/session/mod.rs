@@ -13,7 +13,7 @@ mod transaction;
 pub(super) use environment::environment;
 pub(super) use lifecycle::ConnectionLifecycle;
 pub(super) use login::{CLUSTER_SECRET, Login};
-pub(super) use random::{next_seed, random_cursor};
+pub(super) use random::random_cursor;
 pub(super) use settings::{Session, Silence};
 pub(super) use tenancy::{Entrance, Tenancy};
 pub(super) use transaction::{DueTransaction, Transaction};

@@ -4,17 +4,13 @@ use super::{Snapshot, ring, servers, traffic};
 use clockwise_admin::{
     findings::{Cause, Finding, Findings, Grade, too_few_copies, unsafe_to_stop_of},
     survey::{Survey, Surveyed},
-    view::{MetricGroup, WeakeningView},
+    view::MetricGroup,
 };
 use serde_json::{Value, json};
 
-pub(crate) fn cluster(snapshot: &Snapshot, may_list_clients: bool) -> Value {
+pub(crate) fn cluster(snapshot: &Snapshot) -> Value {
     let (survey, own) = (&snapshot.survey, &snapshot.survey.first.view);
     let findings = Findings::of(survey);
-    let mut weakenings = survey.weakenings();
-    if !may_list_clients {
-        weakenings.iter_mut().for_each(WeakeningView::hide_clients);
-    }
     let known = || snapshot.answers.iter().map(|(name, answer)| (name, &answer.status));
     let expiry = known().filter_map(|(name, view)| Some((servers::certificate_expiry_ms(view)?, name))).min();
     let server = |server: &Surveyed| {
@@ -38,7 +34,6 @@ pub(crate) fn cluster(snapshot: &Snapshot, may_list_clients: bool) -> Value {
         "grade": findings.grade().name(),
         "summary": summary(findings.grade(), survey),
         "findings": findings.iter().filter(|it| !is_repetition(survey, it)).map(finding).collect::<Vec<_>>(),
-        "weakenings": weakenings,
         "servers": survey.servers.iter().map(server).collect::<Vec<_>>(),
         "slots": ring::slot_counts(snapshot),
         "keys": keys(survey),

@@ -7,7 +7,7 @@ use super::{
     ranking::{Rank, Ranking},
 };
 use crate::{
-    reports::version_view::{type_of, value_bytes},
+    reports::version_view::{before_lock, lock_of, type_name, value_bytes},
     state::Shared,
     state::queues::{
         ShardMessage,
@@ -16,7 +16,7 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_admin::view::FoundKeyView;
-use clockwise_commands::{KeyReport, collection::ValueType};
+use clockwise_commands::KeyReport;
 use clockwise_core::{
     placement::layout::Layout,
     records::key::{self, Database, StoredKey},
@@ -179,7 +179,13 @@ impl LocalScan<'_> {
     fn examine(&mut self, slot: Slot, key: &[u8], record: Bytes, wall_ms: u64) {
         let Some((database, name)) = self.filter.client_key(key) else { return };
         let Ok(record) = Record::decode(record) else { return };
-        let Some(newest) = record.plain(wall_ms) else { return };
+        let (lock, record) = (lock_of(&record, self.layout, wall_ms), before_lock(record));
+        let (newest, wants_locks) = (record.plain(wall_ms), self.report == KeyReport::Locked);
+        // A transaction also locks the keys that it creates.
+        if newest.is_none() && !(wants_locks && lock.is_some()) {
+            return;
+        }
+        let expires_ms = newest.and_then(|it| it.expires_ms);
         let place = (u64::from(slot.number()), key_hash(&self.layout.spec().digest_key, key));
         if place < self.from {
             return;
@@ -188,6 +194,7 @@ impl LocalScan<'_> {
         let live = || record.versions.iter().filter(|version| !version.expired(wall_ms));
         let values = live().count() as u32;
         if self.report == KeyReport::Siblings && values < 2
+            || wants_locks && lock.is_none()
             || self.grouping.is_some_and(|it| !name.starts_with(&it.prefix))
             || !self.filter.allows(name)
         {
@@ -196,7 +203,7 @@ impl LocalScan<'_> {
         self.found.matched += 1;
         let bytes = live().map(value_bytes).sum::<u64>();
         if let Some(group) = self.grouping.map(|it| it.group_of(name)) {
-            self.tally.count(group, KeySum { keys: 1, bytes, expiring: newest.expires_ms.is_some().into() });
+            self.tally.count(group, KeySum { keys: 1, bytes, expiring: expires_ms.is_some().into() });
             if group.is_some() {
                 return;
             }
@@ -204,16 +211,18 @@ impl LocalScan<'_> {
         let rank = match self.report {
             KeyReport::Largest => (!bytes, place.1),
             KeyReport::Siblings => (!(u64::from(values) << 48 | bytes), place.1),
+            KeyReport::Locked => (!lock.as_ref().map_or(0, |it| it.age_ms), place.1),
             KeyReport::Search | KeyReport::Hot => place,
         };
-        let (layout, ttl_ms) = (self.layout, newest.expires_ms.map(|at_ms| at_ms - wall_ms));
-        let r#type = type_of(newest).map_or("none", ValueType::name);
+        let (layout, ttl_ms) = (self.layout, expires_ms.map(|at_ms| at_ms - wall_ms));
+        let r#type = newest.and_then(type_name).unwrap_or("none");
         let entry = || FoundKeyView {
             key: placed(layout, database, name),
             r#type: r#type.to_owned(),
             bytes,
             values,
             ttl_ms,
+            lock,
         };
         self.ranking.offer(rank, name.len(), entry);
     }

@@ -1,5 +1,5 @@
-//! Reports about the keys of the whole cluster: hot keys, largest keys, keys with siblings, and a search. `docs/operate/keys.md` is the
-//! manual.
+//! Reports about the keys of the whole cluster: hot keys, largest keys, keys with siblings, locked keys, and a search.
+//! `docs/operate/keys.md` is the manual.
 //!
 //! A report has a thread of its own, which may block. It sends a [`Question`] to each member, with `CW.KEYS LOCAL` on the member's
 //! cluster port, and merges the answers. Members filter the keys themselves, so no value travels, and no name that the user may not

@@ -1,4 +1,4 @@
-//! Scans the cluster from a cursor on, until the budget is used: for the largest keys, keys with siblings, or a search.
+//! Scans the cluster from a cursor on, until the budget is used: for the largest keys, keys with siblings, locks, or a search.
 //!
 //! A scan goes through the slots in *rounds*. In a round, each of the next slots is read by one of its owners, so each key is seen
 //! once. A slot that its owner cannot read goes to the next owner. If no owner is left, but one was only busy or the

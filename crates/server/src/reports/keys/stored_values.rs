@@ -8,6 +8,7 @@ use super::{
     question::INVALID,
 };
 use crate::{
+    reports::version_view::before_lock,
     state::Shared,
     state::queues::{
         ShardMessage,
@@ -201,7 +202,7 @@ impl CopyReader<'_> {
             hashed.values = self.live_filter(page.slot, key::is_namespaced(key))?.values(key, &record);
         }
         if let Some(id) = PageId::parse(page.slot, key) {
-            let header = self.record(page.slot, PageId::header(id.generation).key(page.slot))?;
+            let header = before_lock(self.record(page.slot, PageId::header(id.generation).key(page.slot))?);
             hashed.root = header.plain(0).and_then(Version::entry).map(|entry| RawKey(entry.bytes));
         }
         Ok(hashed)

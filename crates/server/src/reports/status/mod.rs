@@ -17,7 +17,7 @@ use clockwise_admin::{
     hex::hex,
     view::{
         DefaultUserView, HintsView, Identified, LoadView, MemberView, MetricsSnapshot, NamespaceView,
-        SentinelView, StatusView, WaitView, WeakeningView,
+        SentinelView, StatusView, WaitView,
     },
 };
 use clockwise_core::{
@@ -74,25 +74,11 @@ pub(crate) fn snapshot(shared: &Shared) -> MetricsSnapshot {
     }
 }
 
-/// The advice for `CROSSSLOT`. It cannot stand in the error, whose text clients compare.
-fn cross_slot(metrics: &MetricsSnapshot) -> Option<WeakeningView> {
-    Some(WeakeningView {
-        kind: "cross_slot".to_owned(),
-        message: "commands refused with CROSSSLOT, because their keys are in several slots".to_owned(),
-        remedy: "Give the keys one hash tag, as in `{user1}:cart`, or give the application a namespace: \
-                 `clockwise namespace add NAME`."
-            .to_owned(),
-        count: *metrics.traffic.errors.get("CROSSSLOT")?,
-        clients: Vec::new(),
-    })
-}
-
 /// The answer to `CW.STATUS`.
 pub(crate) fn status(shared: &Shared) -> StatusView {
     let layout = shared.layout();
     let health = health::view(shared);
     let members = members(shared);
-    let own_name = members.iter().find(|member| member.own).map_or("", |member| &member.member);
     let metrics = snapshot(shared);
     StatusView {
         identity: identify(shared),
@@ -108,7 +94,6 @@ pub(crate) fn status(shared: &Shared) -> StatusView {
         waits_for: health::waits_for(shared, &health),
         health,
         encryption: encryption::encryption(shared),
-        weakenings: shared.weakenings.view(own_name).into_iter().chain(cross_slot(&metrics)).collect(),
         members,
         hints: hints(shared),
         has_uncounted_hints: shared.metrics.has_uncounted_hints(),

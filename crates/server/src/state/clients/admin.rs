@@ -4,7 +4,7 @@
 use super::scripts::Scripts;
 use crate::{
     state::cluster::{map_fetches::Fetches, map_history::Maps},
-    system::sync::{Mutex, Published},
+    system::sync::Published,
     telemetry::{namespace_clients::NamespaceClients, slow_log::SlowLog},
 };
 use clockwise_admin::view::MetricsSnapshot;
@@ -30,8 +30,6 @@ pub(crate) struct Admin {
     pub(crate) maps: Maps,
     pub(crate) fetches: Fetches,
     pub(crate) look_ahead: clockwise_commands::Permits,
-    /// The intents of the renames that this server is finishing.
-    pub(crate) rename_recoveries: Mutex<std::collections::BTreeSet<bytes::Bytes>>,
     /// The numbers at the last `CONFIG RESETSTAT`; zeros without one. The counters are not reset, because `/metrics` uses them too.
     pub(crate) since: Published<Arc<MetricsSnapshot>>,
 }

@@ -7,7 +7,7 @@ use super::{
 };
 use crate::system::transport::Detached;
 use bytes::{Bytes, BytesMut};
-use clockwise_commands::{ClientFilter, ClientKill, Ending, FlushScope, Runner, Weakening};
+use clockwise_commands::{ClientFilter, ClientKill, Ending, FlushScope, Runner, TransactionReport};
 use clockwise_core::{
     base::ids::{Epoch, MemberNumber},
     membership::{gossip::Verdict, layout_log::LayoutRecord},
@@ -164,7 +164,7 @@ pub(crate) struct RunEnd {
     pub(crate) ending: Ending,
     /// A large reply, which takes the place of `ending`. It is rendered where the runner has ended.
     pub(crate) rendered: Option<Vec<u8>>,
-    pub(crate) weakenings: Vec<Weakening>,
+    pub(crate) transactions: TransactionReport,
     pub(crate) flushes: Vec<FlushScope>,
 }
 

@@ -2,7 +2,6 @@
 
 use super::{ShardMetrics, gauges::Gauges};
 use clockwise_admin::view::MetricGroup;
-use clockwise_commands::Weakening;
 use clockwise_core::time::hlc::Hlc;
 
 /// One number of a shard.
@@ -137,14 +136,10 @@ numbers! {
             => counter("pops_pushed_back", "Blocking pops whose elements were pushed back because the client had gone");
         "pops_not_pushed_back" counters.not_pushed_back.get()
             => counter("pops_not_pushed_back", "Blocking pops whose client had gone, and whose elements may be lost");
-        "non_atomic_transactions" counters.weakenings(Weakening::NonAtomicTransaction)
-            => counter("non_atomic_transactions", "Transactions whose commands did not take effect together");
-        "watches_across_slots" counters.weakenings(Weakening::WatchAcrossSlots)
-            => counter("watches_across_slots", "Transactions whose WATCH spanned several slots");
-        "writes_in_pieces" counters.weakenings(Weakening::WriteInPieces)
-            => counter("writes_in_pieces", "Commands that were too large to be atomic, and ran in pieces");
-        "commands_key_by_key" counters.weakenings(Weakening::KeyByKey)
-            => counter("commands_key_by_key", "Commands on one slot that could not be atomic, and ran key by key");
+        "transaction_commits" counters.transaction_commits.get()
+            => counter("transaction_commits", "Transactions and commands across slots that have committed");
+        "transaction_retries" counters.transaction_retries.get()
+            => counter("transaction_retries", "Attempts of such transactions that were aborted and made again");
         "pubsub_clients" counters.pubsub.subscribers.get() => gauge("pubsub_clients", "Connections with subscriptions");
         "pubsub_subscriptions" counters.pubsub.subscriptions.get()
             => gauge("pubsub_subscriptions", "Subscriptions to channels and patterns");

@@ -1,9 +1,9 @@
 //! A *trial* is a few keys that clients use in one way, with the rule that must hold for them. A *visit* is one connection to a trial.
 
+mod across_slots;
 mod any_keys;
 mod composer;
 mod derived;
-mod drain;
 mod hand_over;
 mod order;
 mod renames;
@@ -12,6 +12,7 @@ mod serializable;
 mod streams;
 mod transactions;
 
+pub use across_slots::ACROSS_SLOTS;
 pub use any_keys::{ISOLATED, SERIALIZABLE, untagged_keys};
 pub use composer::Composer;
 pub(super) use composer::{read_of, trial_of};
@@ -22,7 +23,7 @@ use fastrand::Rng;
 
 /// All kinds of trials.
 const TRIALS: [&Trial; 14] = [
-    &drain::DRAIN,
+    &ACROSS_SLOTS,
     &transactions::WATCH,
     &transactions::ATOMIC_SLOT,
     &derived::DERIVED,
@@ -58,10 +59,10 @@ impl Trial {
     pub(super) fn any(profile: Profile, rng: &mut Rng) -> &'static Trial {
         match (rng.u8(..4), profile) {
             (0, Profile::CommandsHealthy) => &hand_over::JOBS,
-            (1, Profile::CommandsHealthy) if rng.bool() => &drain::DRAIN,
             (2, Profile::CommandsHealthy) if rng.u8(..4) == 0 => &renames::CHASE,
             (0, Profile::CommandsThree) => &transactions::WATCH,
             (0, Profile::CommandsFive) => &derived::DERIVED,
+            (3, _) | (_, Profile::CommandsAcross) => &ACROSS_SLOTS,
             _ => TRIALS[rng.usize(..TRIALS.len())],
         }
     }

@@ -11,7 +11,6 @@ use crate::{
         proposer::ITEMS,
     },
 };
-use clockwise_core::limits::NOTED_INTENTS;
 use std::collections::BTreeMap;
 
 /// Lists are renamed beside pushes and pops. No command replaces a list, so each element must end in one place.
@@ -43,7 +42,6 @@ fn push(with: &mut Composer, key: &str, most: usize) -> String {
 
 fn move_lists(with: &mut Composer, sent: &[SentCommand]) -> Vec<String> {
     let mut keys = [with.key(0, "list"), with.key(0, "list2"), with.key(1, "list"), with.key(2, "list")];
-    let in_slot = keys[..2].join(" ");
     with.rng.shuffle(&mut keys);
     let [key, other, ..] = &keys;
     let line = match with.rng.u8(..13) {
@@ -51,7 +49,7 @@ fn move_lists(with: &mut Composer, sent: &[SentCommand]) -> Vec<String> {
         0..4 => push(with, key, ITEMS + 2),
         4 => format!("LPOP {key} {}", with.rng.usize(1..=ITEMS + 2)),
         5 => format!("LMPOP 2 {key} {other} LEFT COUNT 1"),
-        6 => format!("LMOVE {in_slot} LEFT RIGHT"),
+        6 => format!("LMOVE {key} {other} LEFT RIGHT"),
         7..10 => format!("RENAMENX {key} {other}"),
         _ => format!("RENAME {key} {}", with.own_key("list")),
     };
@@ -102,10 +100,7 @@ fn hidden_value(history: &TrialHistory) -> Option<String> {
     let mut readers =
         history.visits.iter().filter(|visit| visit.first().is_some_and(|it| it.began_us > set.ended_us));
     let overtaken = readers.find_map(|visit| visit.iter().filter(|it| is_miss(it)).nth(LINKS));
-    // Rule R83 holds for the intents that an owner has room to note.
-    if let Some(last) = overtaken
-        && NOTED_INTENTS.get() == NOTED_INTENTS.real
-    {
+    if let Some(last) = overtaken {
         return Some(format!("the value of {set} had no name, up to {last}"));
     }
     let names = history.last.iter().filter(|read| !read.found().is_empty()).count();
@@ -133,19 +128,18 @@ fn misplaced(history: &TrialHistory) -> Option<String> {
     wrong_destination(history)
 }
 
-/// Nothing takes a value from the destination of a `RENAME`, or from a conflict key.
+/// Nothing takes a value from the destination of a `RENAME`.
 fn wrong_destination(history: &TrialHistory) -> Option<String> {
     let effective = history.commands().filter(|it| it.ending() != Ending::Rejected);
     let is_wrong = |rename: &&SentCommand| match history.last_of(&rename.words[2]) {
         [] => rename.is_done(),
         _ => !effective.clone().any(|it| it.words.contains(&rename.words[2])),
     };
-    if let Some(rename) = history.commands().filter(|it| it.is("RENAME")).find(is_wrong) {
-        return Some(format!("the destination contradicts {rename}"));
-    }
-    let conflicts = history.last.iter().filter(|read| read.key().contains(":rename-conflict:")).count();
-    let unclear = effective.filter(|it| it.words[0].starts_with("RENAME") && !it.is_done()).count();
-    (conflicts > unclear).then(|| format!("{conflicts} conflict keys after {unclear} unknown outcomes"))
+    history
+        .commands()
+        .filter(|it| it.is("RENAME"))
+        .find(is_wrong)
+        .map(|it| format!("the destination contradicts {it}"))
 }
 
 /// A client that has set the source finds it, unless another `RENAME` may have taken it.

@@ -6,19 +6,8 @@ use crate::{
 };
 use std::collections::BTreeMap;
 
-/// Parts of the errors that other clients can cause. The last two follow `UNKNOWN`: for a watched transaction in pieces, and for a
-/// `RENAMENX` whose keys were both created meanwhile.
-const OF_RACES: [&str; 7] = [
-    ABORTED,
-    "NOGROUP",
-    "BUSYGROUP",
-    "between two pieces",
-    "ERR no such key",
-    "has written a watched key",
-    ":rename-conflict:",
-];
-/// The error of the commands that follow a failed piece of their transaction.
-const SKIPPED: &str = "an earlier part of its transaction has failed";
+/// Parts of the errors that other clients can cause.
+const OF_RACES: [&str; 4] = [ABORTED, "NOGROUP", "BUSYGROUP", "ERR no such key"];
 /// The codes of the refusals that faults can cause. These runs damage at most one copy.
 const OF_FAULTS: [&str; 5] = ["TRYAGAIN", "READTIMEOUT", "OVERLOADED", "CLUSTERDOWN", "DISKFULL"];
 
@@ -33,23 +22,16 @@ pub fn applied_refusal(history: &TrialHistory) -> Option<String> {
     })
 }
 
-/// Finds an error that neither other clients nor the faults of the run explain. A namespace also refuses what is too large.
+/// Finds an error that neither other clients nor the faults of the run explain, such as that of a transaction which has starved. A namespace also refuses what is too large.
 pub fn needless_error(history: &TrialHistory, health: Health, is_namespace: bool) -> Option<String> {
     let is_race = |error: &String| OF_RACES.iter().any(|part| error.contains(part));
-    let has_lost_race = |command: &SentCommand| {
-        let visit = history.visits.iter().find(|visit| visit.iter().any(|it| std::ptr::eq(it, command)));
-        let mut transaction =
-            visit.into_iter().flatten().filter(|it| it.is_queued && it.began_us == command.began_us);
-        transaction.any(|it| it.reply.as_ref().is_err_and(is_race))
-    };
     let is_explained = |command: &SentCommand, error: &String| {
         let is_refusal = OF_FAULTS.iter().any(|code| error.starts_with(code));
         is_race(error)
-            || error.contains(SKIPPED) && has_lost_race(command)
             || is_namespace && command.is_too_large()
             || match health {
-                // The run checks that a memtable was full at that time. `RENAME` waits by itself.
-                Health::Healthy => error.starts_with("OVERLOADED") && !command.is("RENAME"),
+                // The run checks that a memtable was full at that time.
+                Health::Healthy => error.starts_with("OVERLOADED"),
                 Health::Restarts => is_refusal || error == CLOSED,
                 Health::Faults => is_refusal || error.starts_with("UNKNOWN"),
             }

@@ -1,4 +1,4 @@
-//! `WATCH` in one slot is exact, and the commands of a transaction on one slot are atomic.
+//! `WATCH` is exact, and the commands of a transaction are atomic.
 
 use super::{
     Trial,
@@ -21,7 +21,7 @@ pub const ATOMIC_SLOT: Trial =
 const PUSH_TWICE: &str = "redis.call('rpush',KEYS[1],ARGV[1]);return(redis.call('rpush',KEYS[2],ARGV[1]))";
 
 fn watch(with: &mut Composer, sent: &[SentCommand]) -> Vec<String> {
-    let keys = &[with.key(0, "x"), with.key(0, "y")][..1 + with.trial % 2];
+    let keys = &[with.key(0, "x"), with.key(with.trial % 4 / 2, "y")][..1 + with.trial % 2];
     let key = &keys[with.rng.usize(..keys.len())];
     if sent.is_empty() && with.rng.u8(..10) == 0 {
         return vec![format!("GETSET {key} {}", with.value())];
@@ -49,9 +49,7 @@ fn watch(with: &mut Composer, sent: &[SentCommand]) -> Vec<String> {
         6 => vec![format!("RPUSH {list} {}", with.values(3 * ITEMS))],
         _ => (0..COMMANDS).map(|_| format!("RPUSH {list} {}", with.value())).collect(),
     };
-    // A watched key that the transaction does not write is compared only with the first piece.
-    let at = if keys.len() == 1 { with.rng.usize(..=lines.len()) } else { 0 };
-    lines.insert(at, format!("SET {key} {}", with.value()));
+    lines.insert(with.rng.usize(..=lines.len()), format!("SET {key} {}", with.value()));
     multi(lines)
 }
 
@@ -81,7 +79,6 @@ fn push_twice(with: &mut Composer, sent: &[SentCommand]) -> Vec<String> {
     }
     let (left, right, value) = (with.key(0, "list-left"), with.key(0, "list-right"), with.value());
     let mut lines = match with.rng.u8(..5) {
-        // With reads alone, the slot would run command by command while it has no majority.
         0 | 1 => vec![read_of(&left), format!("INCR {}", with.key(0, "reads")), read_of(&right)],
         2 => vec![format!("EVAL {PUSH_TWICE} 2 {left} {right} {value}")],
         _ => vec![format!("RPUSH {left} {value}"), format!("RPUSH {right} {value}")],

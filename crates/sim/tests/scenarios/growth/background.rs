@@ -42,7 +42,7 @@ type Case = (&'static str, &'static str, fn(&mut Filled));
 const CASES: [Case; 8] = [
     ("deletes, GC and erasure", "gc", Filled::delete),
     ("flush and compaction", "", |it| (0..8).for_each(|_| it.overwrite(""))),
-    ("start", "renames", |it| it.restart(|_| ())),
+    ("start", "transactions", |it| it.restart(|_| ())),
     ("repair", "comparer", |it| it.restart(|it| it.overwrite(""))),
     ("expiry", "active_expiry expiries", Filled::expire),
     ("pages of a deleted collection", "sweep", Filled::delete_collection),

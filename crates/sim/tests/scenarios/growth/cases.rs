@@ -236,6 +236,9 @@ pub const UNMEASURED: &[(&str, &str)] = &[
         "cw.dump cw.explain cw.fetch cw.list cw.load cw.read cw.snapshot",
         "Redis has no such commands for tools",
     ),
-    ("cw.keys cw.keys|hot cw.keys|largest cw.keys|search cw.keys|siblings", "Redis has no such reports"),
+    (
+        "cw.keys cw.keys|hot cw.keys|largest cw.keys|locked cw.keys|search cw.keys|siblings",
+        "Redis has no such reports",
+    ),
     ("function|flush lolwut", "they use no key"),
 ];

@@ -15,16 +15,15 @@ const OPERATING: &str = "acl bgrewriteaof bgsave cluster commandlog config debug
 /// Modules that every Redis 8 or Valkey 9 has. Their use shows in commands and types.
 const BUILT_IN: &str = "lua vectorset";
 /// Commands whose keys should share a slot, what happens otherwise, and how much that matters.
-const SEVERAL_KEYS: [(&str, &str, NamespaceNeed); 4] = [
+const SEVERAL_KEYS: [(&str, &str, NamespaceNeed); 3] = [
     ("eval evalsha eval_ro evalsha_ro fcall fcall_ro", "a script gets CROSSSLOT", NamespaceNeed::Needed),
-    ("lmove blmove rpoplpush brpoplpush smove", "a move gets CROSSSLOT", NamespaceNeed::Needed),
-    ("exec watch", "a transaction is not atomic", NamespaceNeed::Needed),
     (
-        "mset msetnx rename renamenx copy bitop pfmerge sdiffstore sinterstore sunionstore zdiffstore zinterstore zunionstore \
-         zrangestore geosearchstore",
-        "the command works, but is not atomic",
+        "exec watch lmove blmove rpoplpush brpoplpush smove msetnx rename renamenx copy bitop pfmerge sdiffstore sinterstore \
+         sunionstore zdiffstore zinterstore zunionstore zrangestore geosearchstore",
+        "the command is atomic, but slower",
         NamespaceNeed::Advised,
     ),
+    ("mset", "the command works, but is not atomic", NamespaceNeed::Advised),
 ];
 
 /// One thing that the check has found.
@@ -43,9 +42,9 @@ pub enum NamespaceNeed {
     /// Nothing relies on keys of several slots.
     #[default]
     NotNeeded,
-    /// All commands work without one, but some may lose their atomicity.
+    /// All commands work without one, but some are slower, or lose their atomicity.
     Advised,
-    /// Scripts, transactions or moves are in use. Statistics do not show whether their keys share a slot.
+    /// Scripts are in use. Statistics do not show whether their keys share a slot.
     Needed,
     /// The source does not tell its commands.
     Unknown,

@@ -1,9 +1,10 @@
-//! A namespace refuses what would run in pieces, and names the limit.
+//! A namespace refuses what is too large for one change, and names the limit.
 
-use crate::{Call, Execution, Watched, limits::ChangeLimits};
 use crate::{
-    Change, ChangeResult, Environment, Exceeded, RunState, RunThread, Runner, sorted_sets::tests::args,
+    Answer, Change, ChangeResult, Environment, Exceeded, RunState, RunThread, Runner,
+    sorted_sets::tests::args,
 };
+use crate::{Call, Execution, Watched, limits::ChangeLimits};
 use alloc::{format, string::String};
 use clockwise_core::records::key::{self, Database, Namespace};
 
@@ -17,10 +18,10 @@ fn a_command_gets_the_limit_that_its_proposer_has_found() {
         let result = ChangeResult::too_large(Change::Command(args("sadd k a b c")).encode(), limit.text());
         let key = key::stored(env().database, "k".into());
         let mut runner = Runner::after_too_large(&key, &result.encode(), env()).unwrap();
-        let RunState::Ended(Err(failure)) = runner.advance(0, RunThread::Worker) else {
+        let RunState::Ended(Ok(Answer::Result(result))) = runner.advance(0, RunThread::Worker) else {
             panic!("it goes on")
         };
-        assert_eq!(failure.text(), limit.text());
+        assert_eq!(result, ChangeResult::error(limit.text()));
     }
 }
 
@@ -39,6 +40,5 @@ fn a_transaction_gets_the_limit_that_it_passes() {
         assert_eq!(Execution::plan(calls, arguments, Watched::new(), &env).unwrap_err().text(), limit.text());
     };
     check(10_001, |_| "incr k".into(), Exceeded::Commands(limits.commands));
-    check(2_000, |at| format!("incr k{at}"), Exceeded::Keys(limits.batch_keys));
     check(100, |at| format!("set k {at:060000}"), Exceeded::RequestBytes(limits.change_bytes));
 }

@@ -64,8 +64,7 @@ fn gate_the_last_step_of_a_search_does_what_one_change_would() {
         let (line, cursor) = (lines[seed as usize % lines.len()], SearchCursor::default());
         let mut step = Change::from(PagedChange::Search { budget_bytes: 25_000, args: args(line), cursor });
         loop {
-            let mut model =
-                Store { keys: store.keys.clone(), failure: None, written: Default::default(), ..store };
+            let mut model = store.clone();
             let result = store.change(&key, &step);
             let ChangeResult::TooLarge(next) = result else {
                 assert_eq!(result, model.change(&key, &command(line)), "seed {seed}");
@@ -84,15 +83,17 @@ fn gate_the_last_step_of_a_search_does_what_one_change_would() {
 }
 
 #[test]
-fn matches_in_more_pages_than_a_change_has_are_found_and_removed() {
+fn matches_in_more_pages_than_a_change_has_are_found_but_not_removed() {
     let mut store = Store::default();
     for first in (0..20_000).step_by(1_000) {
         store.run(&format!("RPUSH l {}", words(first..first + 1_000, |number| name(number) + " x")));
     }
     assert_eq!(store.send(&"l".into(), command("LPOS l x RANK 20000"), |_, _| {}), integer(39_999));
-    assert_eq!(store.run_divided("LREM l -10000 x"), integer(10_000));
+    assert_eq!(store.refuse("LREM l -10000 x"), "use at most 1024 keys and pages");
+    store.has_large_limits = true;
+    assert_eq!(store.run("LREM l -10000 x"), integer(10_000));
     assert_eq!(store.run("LPOS l x RANK -1"), integer(19_999));
-    assert_eq!(store.run_divided("LREM l 0 x"), integer(10_000));
+    assert_eq!(store.run("LREM l 0 x"), integer(10_000));
     assert!(store.run("LRANGE l 0 -1") == Reply::Array(names(0..20_000)));
 }
 
@@ -127,21 +128,10 @@ fn transactions_and_retry_tokens_search_in_one_change() {
 }
 
 #[test]
-fn a_watch_holds_through_all_steps_of_a_search() {
+fn a_transaction_that_would_search_too_much_is_refused() {
     let mut store = Store::with("l", ValueType::List, LONG);
-    let lines = [format!("LPOS l {}", name(LONG - 1)), format!("LREM l 1 {}", name(LONG - 1))];
-    for at in [10, 50] {
-        let mut steps = 0;
-        let watched = store.watch("l");
-        let reply = store.exec(watched, &lines, |store, _| {
-            steps += 1;
-            if steps == at {
-                store.run("LSET l 0 other");
-            }
-        });
-        assert_eq!((reply, store.root("l").len()), (Reply::NullArray, LONG));
-    }
-    let expected = Reply::Array(vec![integer(LONG - 1), integer(1)]);
+    let lines = ["LPOP l".into(), format!("LREM l 1 {}", name(LONG - 1))];
     let watched = store.watch("l");
-    assert_eq!(store.exec(watched, &lines, |_, _| {}), expected);
+    let error = text(&store.exec(watched, &lines, |_, _| {}));
+    assert_eq!((&*limit_in(&error), store.root("l").len()), ("read at most 24 MiB of keys and pages", LONG));
 }

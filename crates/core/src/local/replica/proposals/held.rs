@@ -99,10 +99,6 @@ pub(crate) struct HeldBatches {
 }
 
 impl HeldBatches {
-    pub(crate) fn is_empty(&self) -> bool {
-        self.batches.is_empty()
-    }
-
     /// A batch whose writes are not all in the records yet.
     pub(crate) fn unentered(&self, slot: Slot, origin: BatchId) -> Option<&Batch> {
         self.batches.get(&(slot, origin)).filter(|held| !held.is_entered).map(|held| &*held.batch)

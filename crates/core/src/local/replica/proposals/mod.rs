@@ -173,17 +173,6 @@ impl Acceptor {
             .collect()
     }
 
-    #[inline(always)]
-    pub(super) fn holds_batches(&self) -> bool {
-        !self.held.is_empty()
-    }
-
-    /// The batch that holds a key, unless all its writes are in the records, and when it was accepted, in monotonic milliseconds.
-    pub(super) fn unentered_batch(&self, slot: Slot, key: &[u8]) -> Option<(&Batch, u64)> {
-        let accepted = self.proposals.get(slot, key)?;
-        Some((self.held.unentered(slot, accepted.origin)?, accepted.accepted_ms))
-    }
-
     #[inline]
     pub(crate) fn placeholders(&self) -> &Placeholders {
         &self.loaded.placeholders

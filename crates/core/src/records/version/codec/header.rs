@@ -8,7 +8,7 @@ use crate::{
     base::ids::{Actor, Dot, MemberNumber},
     base::varint::front_u64,
     limits::DOT_RANGES,
-    records::version::{COUNTER_MAX, DotRange, DotSet, Mark, Record, RecordHeader},
+    records::version::{COUNTER_MAX, DotRange, DotSet, LOCK_TYPE, Mark, Record, RecordHeader},
     time::hlc::Hlc,
 };
 use bytes::Bytes;
@@ -114,6 +114,13 @@ pub struct ValueView {
     pub is_causal: bool,
 }
 
+impl ValueView {
+    #[inline]
+    fn is_lock(&self, stored: &[u8]) -> bool {
+        self.typed && self.value.as_ref().and_then(|it| stored.get(it.start)) == Some(&LOCK_TYPE)
+    }
+}
+
 impl RecordHeader {
     /// The header of a stored record. `None`: the record must be decoded.
     pub(crate) fn of(stored: &[u8]) -> Option<RecordHeader> {
@@ -123,8 +130,8 @@ impl RecordHeader {
         let (hi, rest) = stored.strip_prefix(&[FORMAT])?.split_first_chunk()?;
         let (hi, mut rest) = (Hlc(u64::from_le_bytes(*hi)), Rest(rest));
         let (seen, mark, mut head) = (rest.dots()?, rest.mark(hi)?, stored.len());
-        let (has_version, expires_ms) = match rest.u64()? {
-            0 => (false, None),
+        let (has_version, is_typed, expires_ms) = match rest.u64()? {
+            0 => (false, false, None),
             1 => {
                 let flags = rest.u8()?;
                 head -= rest.0.len();
@@ -135,11 +142,11 @@ impl RecordHeader {
                 if flags & FREED != 0 {
                     return None;
                 }
-                (true, expires_ms)
+                (true, flags & TYPED != 0, expires_ms)
             }
             _ => return None,
         };
-        Some(RecordHeader { seen, mark, hi, has_version, expires_ms, head })
+        Some(RecordHeader { seen, mark, hi, has_version, is_typed, expires_ms, head })
     }
 }
 
@@ -154,7 +161,13 @@ impl Record {
         let view = Record::glance(stored)?;
         // The slow path has an expiry decided (rule R76). If this server's clock is behind, other owners may have collected the record.
         let has_expired = view.expires_ms.is_some_and(|at_ms| at_ms <= wall_ms.max(watermark().wall_ms()));
-        (!has_expired).then_some(view)
+        (!has_expired && !view.is_lock(stored)).then_some(view)
+    }
+
+    /// False if a stored record certainly has no lock.
+    #[inline]
+    pub(crate) fn may_have_lock(stored: &[u8]) -> bool {
+        Record::glance(stored).is_none_or(|view| view.is_lock(stored))
     }
 
     /// A stored record up to its value, or all of it unless it has exactly one value. Records with equal heads are equal.

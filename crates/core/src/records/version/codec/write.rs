@@ -5,7 +5,7 @@ use super::{get_bytes, get_dot, get_mark, get_time, minimal_u64, put_dot, put_ma
 use crate::{
     base::ids::Epoch,
     base::varint::{Malformed, Reader, put_bytes, put_u64},
-    limits::{STORED_KEY_BYTES, VALUE_BYTES},
+    limits::{LOCK_BYTES, STORED_KEY_BYTES},
     records::version::{DotSet, Kind, Payload, Retries, Write},
 };
 use alloc::{sync::Arc, vec::Vec};
@@ -85,7 +85,7 @@ impl Write {
                 let expires_ms = if flags & EXPIRES != 0 { Some(minimal_u64(reader)?) } else { None };
                 Payload::Value {
                     expires_ms,
-                    bytes: get_bytes(reader, VALUE_BYTES)?,
+                    bytes: get_bytes(reader, LOCK_BYTES)?,
                     typed: flags & TYPED != 0,
                 }
             }

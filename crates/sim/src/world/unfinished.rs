@@ -1,9 +1,9 @@
-//! Checks that every `RENAME` is finished after healing. No client can see intents and parked values, so this check reads the stores.
+//! Checks that every transaction across slots is finished after healing. No client can see their records, so this check reads the stores.
 
 use crate::{clock::WALL_BASE_MS, profile::faults::FaultKind, server::ProcessState, world::World};
 use bytes::Bytes;
 use clockwise_core::{
-    records::key::{self, RenameKey},
+    records::key::{self, TransactionKey},
     records::version::Record,
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,10 +13,10 @@ const RECOVERY_US: u64 = 40_000_000;
 /// How often the stores are read, in microseconds.
 const STEP_US: u64 = 1_000_000;
 
-/// Waits until no intent and no parked value is left. Then tells the clients which keys exist, because a recovery can create some.
-pub fn await_renames(world: &mut World) {
+/// Waits until no record is left. Then tells the clients which keys exist, or have the lock of a late prepare.
+pub fn await_transactions(world: &mut World) {
     let until_us = world.queue.now_us() + RECOVERY_US;
-    let is_left = |key: &&Bytes| RenameKey::Intent.id(key).or(RenameKey::Value.id(key)).is_some();
+    let is_left = |key: &&Bytes| TransactionKey::needs_finishing(key);
     while world.broken.is_none() {
         let (copies, is_damaged) = live_copies(world);
         // One owner may have missed a delete.
@@ -27,7 +27,7 @@ pub fn await_renames(world: &mut World) {
         }
         if world.queue.now_us() >= until_us {
             world.broken = Some(format!(
-                "a command is not finished long after healing; left of a RENAME: {left:?}; damage: {is_damaged}"
+                "a command is not finished long after healing; left of a transaction: {left:?}; damage: {is_damaged}"
             ));
         }
         world.idle = true;
