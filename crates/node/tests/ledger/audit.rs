@@ -4,7 +4,7 @@ use crate::{
     fleet::Fleet,
     folder::Folder,
     harness::{HANG_GUARD, comes_true, ok, unsettled},
-    ledger::{Content, Key, Ledger},
+    ledger::{ACCOUNT, Content, Key, Ledger},
 };
 use bytes::Bytes;
 use clockwise_core::{
@@ -116,6 +116,11 @@ fn compare_folders(fleet: &mut Fleet, ledger: &Ledger) -> Audit {
             }
         }
     }
+    let accounts = cells.iter().flatten().filter(|it| it.key.name.contains(ACCOUNT));
+    let sum: i64 = accounts.flat_map(|it| &it.contents[0]).map(Content::balance).sum();
+    if sum != 0 {
+        audit.report("torn", format!("a transfer is torn: the sum of the accounts is {sum}"));
+    }
     assert_eq!(audit.copies, servers.len().min(3) * ledger.keys.len(), "every key has all its owners");
     audit
 }
@@ -129,6 +134,7 @@ fn the_audit_names_each_kind_of_difference() {
     for name in ["same", "applied", "changed", "returned", "surplus"] {
         assert_eq!(pipe.call(&[b"SET", name.as_bytes(), b"a"]).unwrap(), ok());
     }
+    assert_eq!(pipe.call(&[b"SET", b"account:1", b"7"]).unwrap(), ok());
     let key = |name: &str| Key { namespace: None, name: name.to_owned() };
     let string = |value: &'static str| Some(Content::string(value.into(), None));
     ledger.require(key("same"), string("a"));
@@ -137,9 +143,11 @@ fn the_audit_names_each_kind_of_difference() {
     ledger.require(key("changed"), string("b"));
     ledger.require(key("returned"), None);
     ledger.require(key("lost"), string("a"));
+    ledger.allow(key("account:1"), string("7"));
+    ledger.allow(key("account:2"), string("-7"));
 
     let findings = compare_folders(&mut fleet, &ledger).findings;
-    assert!(findings.keys().eq(&["changed", "lost", "returned", "surplus"]), "{findings:?}");
+    assert!(findings.keys().eq(&["changed", "lost", "returned", "surplus", "torn"]), "{findings:?}");
     assert!(findings.iter().all(|(kind, all)| all.len() == 1 && all[0].contains(kind)), "{findings:?}");
 }
 

@@ -34,6 +34,8 @@ struct Client {
     /// What a running backup may hold.
     backup: Option<Ledger>,
     under_way: Vec<Write>,
+    /// These writes are one transaction.
+    is_transaction: bool,
     bytes_to_add: u64,
     acknowledged: u64,
     refused: u64,
@@ -43,18 +45,32 @@ struct Client {
 
 impl Client {
     /// Returns the commands of the next pipeline. Their keys differ.
-    fn begin_writes(&mut self) -> Vec<Vec<Bytes>> {
+    fn begin_writes(&mut self, rng: &mut Rng) -> Vec<Vec<Bytes>> {
         let workload = &mut self.workload;
+        self.is_transaction = self.bytes_to_add == 0 && rng.u8(..3) == 0;
         self.under_way = if self.bytes_to_add > 0 {
             (0..BULK_WRITES).map(|_| workload.next_block().unwrap_or_else(|| workload.create())).collect()
         } else {
-            (0..STEADY_WRITES).map(|_| workload.change(&self.ledger)).collect()
+            let mut writes = Vec::from_iter(
+                self.is_transaction.then(|| workload.transfer(&self.ledger)).into_iter().flatten(),
+            );
+            writes.resize_with(STEADY_WRITES, || workload.change(&self.ledger));
+            writes
         };
-        self.under_way.iter().map(|write| write.command.clone()).collect()
+        let frame = |name: &'static str| self.is_transaction.then(|| vec![name.into()]);
+        let commands = self.under_way.iter().map(|write| write.command.clone());
+        frame("MULTI").into_iter().chain(commands).chain(frame("EXEC")).collect()
     }
 
     /// Enters the outcomes. Replies are missing if the connection broke. Returns whether all writes were acknowledged.
-    fn end_writes(&mut self, replies: &[Reply]) -> bool {
+    fn end_writes(&mut self, mut replies: Vec<Reply>) -> bool {
+        if self.is_transaction {
+            replies = match replies.into_iter().nth(self.under_way.len() + 1) {
+                Some(Reply::Array(results)) => results,
+                Some(error) => vec![error; self.under_way.len()],
+                None => Vec::new(),
+            };
+        }
         let all = self.acknowledged + self.under_way.len() as u64;
         for (at, write) in mem::take(&mut self.under_way).into_iter().enumerate() {
             self.enter(write, replies.get(at));
@@ -130,13 +146,13 @@ fn write_until_stopped(client: &Mutex<Client>, pause: Duration, mut rng: Rng) {
         let server = *rng.choice(&client().servers).unwrap();
         let Some(mut pipe) = connect(server, namespace) else { continue };
         for _ in 0..rng.usize(1..100) {
-            let commands = client().begin_writes();
+            let commands = client().begin_writes(&mut rng);
             let replies = exchange(&mut pipe, &commands);
-            let is_acknowledged = client().end_writes(&replies);
+            let is_acknowledged = client().end_writes(replies);
             if !is_acknowledged || client().is_stopped {
                 break;
             }
-            if commands.len() == STEADY_WRITES {
+            if commands.len() < BULK_WRITES {
                 thread::sleep(pause);
             }
         }
@@ -162,6 +178,7 @@ impl Clients {
                 ledger: Ledger::default(),
                 backup: None,
                 under_way: Vec::new(),
+                is_transaction: false,
                 bytes_to_add: 0,
                 acknowledged: 0,
                 refused: 0,

@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 /// An expiry is either seconds ahead or after this instant, in the year 2100. The first kind counts as a delete, so no verdict depends
 /// on a clock.
 pub const DISTANT_MS: u64 = 4_102_444_800_000;
+/// The keys with this in their name are written only by transfers, so their sum is zero at every moment.
+pub const ACCOUNT: &str = "account:";
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Key {
@@ -35,6 +37,10 @@ impl Content {
 
     pub fn string(value: Bytes, expires_ms: Option<u64>) -> Content {
         Content::new(ValueType::String, vec![(value, Bytes::new())], expires_ms)
+    }
+
+    pub fn balance(&self) -> i64 {
+        str::from_utf8(&self.items[0].0).unwrap().parse().unwrap()
     }
 
     pub fn bytes(&self) -> usize {

@@ -3,7 +3,7 @@
 
 use crate::{
     harness::ok,
-    ledger::{Content, DISTANT_MS, Item, Key, Ledger},
+    ledger::{ACCOUNT, Content, DISTANT_MS, Item, Key, Ledger},
 };
 use bytes::Bytes;
 use clockwise_commands::collection::ValueType::{self, Hash, List, Set, SortedSet};
@@ -54,12 +54,14 @@ pub struct Workload {
     /// The keys that may be written again, deleted ones included. Recently written ones are near the end.
     idle: Vec<(Key, ValueType)>,
     blocks_left: usize,
+    /// The accounts that may be written again.
+    accounts: Vec<Key>,
 }
 
 impl Workload {
     pub fn new(share: Share, noise: Bytes, rng: Rng) -> Workload {
         let blocks_left = if share.has_blocks { BLOCKS } else { 0 };
-        Workload { share, rng, noise, idle: Vec::new(), blocks_left }
+        Workload { share, rng, noise, idle: Vec::new(), blocks_left, accounts: Vec::new() }
     }
 
     pub fn next_block(&mut self) -> Option<Write> {
@@ -93,8 +95,26 @@ impl Workload {
         }
     }
 
+    /// Two writes that keep the sum of the accounts at zero if both take effect.
+    pub fn transfer(&mut self, ledger: &Ledger) -> [Write; 2] {
+        let amount = self.rng.i64(1..1_000_000);
+        [-amount, amount].map(|amount| {
+            let (at, number) = (self.rng.usize(..8), self.rng.u64(..));
+            let key = match at < self.accounts.len() {
+                true => self.accounts.swap_remove(at),
+                false => self.key(&format!("{ACCOUNT}{number:016x}")),
+            };
+            let balance = ledger.acknowledged(&key).map_or(0, Content::balance) + amount;
+            let mut write = Write::new("INCRBY", key, ValueType::String, Reply::Integer(balance));
+            write.command.push(amount.to_string().into());
+            Write { result: Some(Content::string(balance.to_string().into(), None)), ..write }
+        })
+    }
+
     pub fn release(&mut self, write: &Write) {
-        if !write.is_last {
+        if write.key.name.contains(ACCOUNT) {
+            self.accounts.push(write.key.clone());
+        } else if !write.is_last {
             self.idle.push((write.key.clone(), write.kind));
         }
     }
