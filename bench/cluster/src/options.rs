@@ -31,6 +31,8 @@ pub enum Scenario {
     Zones,
     /// Reads of a namespace in the same zones, with all clients at the Sentinel master. Needs cc; BullMQ as in `bullmq`
     Reads,
+    /// Transactions across slots in the same zones: latency, a busy queue, and bulk writes. Needs cc
+    Transactions,
     /// CPU time and written bytes of a namespace, against Redis with two replicas
     Namespace,
     /// Memory of servers that do nothing

@@ -1,4 +1,4 @@
-//! A blocking Redis client for servers on this machine. It does not read nested replies.
+//! A blocking Redis client for servers on this machine. An array counts as several replies: its length, and then its elements.
 
 use crate::replies::{Found, first_reply};
 use anyhow::{Context, Result, bail, ensure};
@@ -94,12 +94,16 @@ impl Client {
         Ok(replies)
     }
 
-    fn receive(&mut self, count: usize, replies: &mut Vec<Reply>) -> Result<()> {
+    fn receive(&mut self, mut count: usize, replies: &mut Vec<Reply>) -> Result<()> {
         let (mut received, mut chunk) = (Vec::new(), [0; 4096]);
         while replies.len() < count {
             let text =
                 |from: usize, end: usize| String::from_utf8_lossy(&received[from..end - 2]).into_owned();
             let (reply, end) = match first_reply(&received) {
+                Found::Array(Some(length), end) => {
+                    count += length;
+                    (Reply::Text(length.to_string()), end)
+                }
                 Found::Incomplete => {
                     let bytes = self.0.read(&mut chunk).context("no answer in time")?;
                     ensure!(bytes > 0, "the connection is closed");
@@ -108,7 +112,7 @@ impl Client {
                 }
                 Found::Status(end) | Found::Integer(_, end) => (Reply::Text(text(1, end)), end),
                 Found::Value { from, end } => (Reply::Text(text(from, end)), end),
-                Found::Missing(end) => (Reply::Null, end),
+                Found::Missing(end) | Found::Array(None, end) => (Reply::Null, end),
                 Found::Error(end) => (Reply::Error(text(1, end)), end),
                 Found::Broken => bail!("an unexpected reply: {}", received.escape_ascii()),
             };

@@ -1,6 +1,4 @@
 //! Finds the end of each reply in received bytes, with as little work as possible.
-//!
-//! It knows no nested replies: they are [`Found::Broken`].
 
 /// One reply at the start of a buffer.
 #[derive(Debug, PartialEq, Eq)]
@@ -18,6 +16,8 @@ pub enum Found {
         /// The reply's length in bytes.
         end: usize,
     },
+    /// The head of an array: its number of elements unless it is null, and the length of the head in bytes.
+    Array(Option<usize>, usize),
     /// The key is absent; the reply's length in bytes.
     Missing(usize),
     /// An error; the reply's length in bytes.
@@ -45,6 +45,7 @@ pub fn first_reply(bytes: &[u8]) -> Found {
         b'-' => Found::Error(end),
         b'_' => Found::Missing(end),
         b':' => number(line).map_or(Found::Broken, |value| Found::Integer(value, end)),
+        b'*' => number(line).map_or(Found::Broken, |count| Found::Array(count.try_into().ok(), end)),
         b'$' => match number(line) {
             Some(-1) => Found::Missing(end),
             Some(length @ 0..=16_777_216) => {
@@ -104,7 +105,7 @@ mod tests {
 
     #[test]
     fn what_is_no_reply_is_broken() {
-        for bytes in [&b"hello\r\n"[..], b"*1\r\n", b"$x\r\n", b"$99999999999\r\n", b":\r\n", b"\n"] {
+        for bytes in [&b"hello\r\n"[..], b"*x\r\n", b"$x\r\n", b"$99999999999\r\n", b":\r\n", b"\n"] {
             assert_eq!(first_reply(bytes), Found::Broken, "{bytes:?}");
         }
     }

@@ -56,7 +56,7 @@ impl Received {
             Found::Integer(number, length) => (length, (number > 0).then_some(Expected::Positive)),
             Found::Value { from, end } => (end, Some(Expected::Value(end - 2 - from))),
             Found::Missing(length) | Found::Error(length) => (length, None),
-            Found::Broken => bail!("not a reply: {}", text(bytes)),
+            Found::Array(..) | Found::Broken => bail!("not a reply: {}", text(bytes)),
         };
         Ok(Some(Self { length, stream: None, meets, is_missing: matches!(found, Found::Missing(_)) }))
     }
@@ -73,7 +73,7 @@ impl Received {
                     meets = None;
                     end
                 }
-                Found::Broken => bail!("not a flat array: {}", text(bytes)),
+                Found::Array(..) | Found::Broken => bail!("not a flat array: {}", text(bytes)),
             };
         }
         Ok(Some(Self { length, stream: None, meets, is_missing: false }))

@@ -17,6 +17,7 @@ mod reads;
 mod scaling;
 mod slow_server;
 mod tables;
+mod transactions;
 mod turns;
 mod warm_up;
 
@@ -76,13 +77,14 @@ impl Bench {
     /// Runs the scenarios that the options include, and stops all systems. One that fails does not end the others.
     pub fn run_scenarios(&mut self) {
         type Function = fn(&mut Bench) -> Result<()>;
-        let all: [(Scenario, Function); 15] = [
+        let all: [(Scenario, Function); 16] = [
             (Scenario::Pairs, |bench| compare(bench, pairs::rows(&bench.options))),
             (Scenario::Changes, |bench| compare(bench, changes::rows(&bench.options))),
             (Scenario::Applications, |bench| compare(bench, applications::rows())),
             (Scenario::Zones, |bench| compare(bench, namespaces::in_zones())),
             (Scenario::Reads, |bench| compare(bench, reads::rows())),
             (Scenario::Reads, bullmq::at_master),
+            (Scenario::Transactions, transactions::across_slots),
             (Scenario::Namespace, |bench| compare(bench, namespaces::on_loopback())),
             (Scenario::Bullmq, bullmq::on_loopback),
             (Scenario::Idle, idle::idle),
