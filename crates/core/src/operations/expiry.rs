@@ -200,7 +200,9 @@ impl ExpiryGate {
             _ => None,
         };
         let is_undecidable = primary.is_some_and(|slot| reaches_majority(slot, Level::MAJORITY, cx).is_err());
-        match open.pass_lock(&mut cx.out.replies[at].1, is_undecidable, cx.now) {
+        let is_available = |(key, _): &(Bytes, Level)| !cx.layout_record.always_needs_majority(Slot::of(key));
+        let may_give_up = !open.keyspace.needs_decision() && open.read.as_ref().is_some_and(is_available);
+        match open.pass_lock(&mut cx.out.replies[at].1, may_give_up, is_undecidable, cx.now) {
             Some(ExpiryStep::Answer) => {
                 self.open.remove(&ticket);
                 return ExpiryStep::Answer;
@@ -229,7 +231,13 @@ impl ExpiryGate {
 
 impl OpenRead {
     /// Waits at the lock in an outcome, or takes it out. `None`: the outcome is that of a key without a lock.
-    fn pass_lock(&mut self, outcome: &mut Outcome, is_undecidable: bool, now: Now) -> Option<ExpiryStep> {
+    fn pass_lock(
+        &mut self,
+        outcome: &mut Outcome,
+        may_give_up: bool,
+        is_undecidable: bool,
+        now: Now,
+    ) -> Option<ExpiryStep> {
         let mut primary = None;
         if let Outcome::Read(found) = outcome
             && let Some(lock) = Lock::within(&found.record)
@@ -244,7 +252,7 @@ impl OpenRead {
         let request = match (&self.at_lock, &*outcome) {
             (AtLock::Ignores, _) => return Some(ExpiryStep::Answer),
             (AtLock::HasPassed, _) => return None,
-            (AtLock::Waits, _) if is_undecidable && !self.keyspace.needs_decision() => {
+            (AtLock::Waits, _) if is_undecidable && may_give_up => {
                 return Some(ExpiryStep::Answer);
             }
             (AtLock::Waits, _) => {
@@ -263,7 +271,7 @@ impl OpenRead {
                 let lacks_majority =
                     is_undecidable || matches!(failure, Outcome::Rejected(Rejected::NoQuorum { .. }));
                 *outcome = match *failure {
-                    _ if lacks_majority && !self.keyspace.needs_decision() => (**old).clone(),
+                    _ if lacks_majority && may_give_up => (**old).clone(),
                     Outcome::Rejected(reason) => Outcome::Rejected(reason),
                     _ => Outcome::Rejected(Rejected::Locked),
                 };

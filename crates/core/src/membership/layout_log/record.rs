@@ -175,6 +175,11 @@ impl LayoutRecord {
         }
     }
 
+    /// Whether the slot has three owners and no stand-ins. Even a sloppy quorum is then a majority of the owners.
+    pub(crate) fn always_needs_majority(&self, slot: Slot) -> bool {
+        self.layout.owners(slot).len() == 3 && self.stand_ins(slot).is_empty()
+    }
+
     /// The next owners of a slot, if requests need their level among them as well.
     pub fn joint_owners(&self, slot: Slot) -> Option<&[MemberNumber]> {
         let next = self.next.as_ref()?;

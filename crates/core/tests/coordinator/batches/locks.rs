@@ -142,6 +142,16 @@ fn a_sloppy_read_does_not_pass_a_lock_whose_outcome_a_majority_can_tell() {
 }
 
 #[test]
+fn a_sloppy_read_without_stand_ins_does_not_pass_a_lock_when_the_majority_fails() {
+    let ((mut cluster, _), [proposer, others @ ..]) = (locked(), start().1);
+    let ticket = cluster.begin(proposer, "k", Op::Get, Level::SLOPPY);
+    cluster.pass_with_duties(20);
+    others.into_iter().for_each(|owner| cluster.stop(owner));
+    cluster.pass_with_duties(15_000);
+    assert!(matches!(cluster.replies[&ticket], Outcome::Rejected(_)), "{:?}", cluster.replies[&ticket]);
+}
+
+#[test]
 fn a_set_waits_at_a_lock() {
     for at in ALL {
         let (mut cluster, _) = locked();

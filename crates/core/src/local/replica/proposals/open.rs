@@ -5,7 +5,7 @@ use crate::{
     base::ids::Lsn,
     base::prefetch::prefetch,
     bug::Bug,
-    limits::{EARLY_OWNERS, HLC_RESERVE_MS, SETTLE_MS},
+    limits::{HLC_RESERVE_MS, SETTLE_MS},
     local::replica::Context,
     local::replica::DecisionWaiters,
     records::slot::Slot,
@@ -116,7 +116,7 @@ fn is_decided_soon(slot: Slot, accepted: &Accepted, cx: &Context<'_>) -> bool {
     let is_worth_waiting = if has_majority {
         cx.now.mono_ms < accepted.accepted_ms + patience_ms || cx.liveness.has_new_peer(patience_ms, cx.now)
     } else {
-        cx.layout.owners(slot).len() == EARLY_OWNERS && cx.layout_record.stand_ins(slot).is_empty()
+        cx.layout_record.always_needs_majority(slot)
     };
     is_worth_waiting || cx.replica.acceptor.is_reserved(slot)
 }
