@@ -65,8 +65,8 @@ fn violation(checker: &'static str, what: String) -> Violation {
 }
 
 /// The size of the namespace, as the manual defines it.
-fn size_of(found: &SlotContents) -> u64 {
-    let own = found.iter().filter(|(key, _)| key::is_namespaced(key));
+fn size_of(namespace: Namespace, found: &SlotContents) -> u64 {
+    let own = found.iter().filter(|(key, _)| key::namespace_of(key) == Some(namespace));
     own.map(|(key, value)| (KEY_BYTES + key::name(key).len() + value.len()) as u64).sum()
 }
 
@@ -147,7 +147,7 @@ impl<'a> Tenant<'a> {
     fn repaired_size(&mut self) -> Result<u64, Violation> {
         let (mut size, mut counters) = (None, Vec::new());
         for _ in 0..TRIES {
-            size = self.snapshot()?.as_ref().map(size_of);
+            size = self.snapshot()?.map(|found| size_of(self.quota.namespace, &found));
             let owners = self.world.servers.iter().filter(|server| server.owns(self.slot));
             let units = owners.filter_map(|it| it.process.as_ref()?.units.get(it.shard_of(Some(self.slot))));
             counters =
