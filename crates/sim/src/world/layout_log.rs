@@ -7,6 +7,7 @@ use crate::{
 use clockwise_core::{
     base::ids::{Epoch, MemberNumber},
     bug::Bug,
+    limits::ROUND_FETCHES,
     membership::layout_log::{InvalidStep, LayoutChange, LayoutLogOut, LayoutRecord, Stage},
     protocol::message::LayoutMessage,
 };
@@ -154,7 +155,8 @@ impl World {
             processes.map(|process| process.layout_log.newest()).any(|newest| newest.next().is_some())
         };
         let lacks = |world: &World| members(world).into_iter().any(|at| world.servers[at].process.is_none());
-        let until_us = self.queue.now_us() + AGREE_US;
+        // A new owner that has lost its sums in a crash fetches thousands of slots, so many at a time.
+        let until_us = self.queue.now_us() + AGREE_US * (ROUND_FETCHES.real / ROUND_FETCHES.get()) as u64;
         while (lacks(self) || digests(self).len() > 1 || changes(self))
             && self.broken.is_none()
             && self.queue.now_us() < until_us
