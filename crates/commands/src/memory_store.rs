@@ -34,6 +34,8 @@ pub(crate) struct Store {
     pub(crate) wall_ms: u64,
     /// How many changes were too large, and have gone on in a runner.
     pub(crate) divided: usize,
+    /// That of the last runner.
+    pub(crate) report: crate::TransactionReport,
     /// The outcome of the next request. One that is unknown is applied.
     pub(crate) failure: Option<Outcome>,
     pub(crate) has_no_majority: bool,
@@ -297,7 +299,10 @@ impl Store {
     fn run_to_end(&mut self, mut runner: Runner, meanwhile: Meanwhile<'_>) -> Ending {
         loop {
             match runner.advance(self.wall_ms, RunThread::Worker) {
-                RunState::Ended(ending) => return ending,
+                RunState::Ended(ending) => {
+                    self.report = runner.transactions().clone();
+                    return ending;
+                }
                 RunState::Sleep => {
                     self.wall_ms += 100;
                     runner.wake();

@@ -191,5 +191,6 @@ fn a_command_on_one_slot_goes_key_by_key_only_at_a_sloppy_level() {
         (store.failure, store.is_sloppy) = (Some(Outcome::Rejected(reason)), true);
         assert_eq!(words(&store.run_with(line, |_, _| requests += 1)), atomic, "{line}");
         assert!(requests > 3, "{line}");
+        assert_eq!(store.report.key_by_key, 1, "{line}");
     }
 }

@@ -81,6 +81,7 @@ impl SlotKeys {
     fn key_by_key(&mut self, cx: &mut RunContext) -> Result<Next, Failure> {
         let command = self.command.take().expect("a command is divided once");
         (self.bytes, cx.forecast.whole_bytes) = (0, 0);
+        cx.transactions.key_by_key += 1;
         Ok(Next::Ask(Query::Run(procedure_of(command).expect("it names its keys"))))
     }
 }

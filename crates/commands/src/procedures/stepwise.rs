@@ -140,9 +140,14 @@ impl Procedure for Stepwise {
                     return self.too_large(ChangeResult::error(Failure::batch_too_large().text()), cx);
                 }
                 // Separate reads take sources of any size, and need no space and perhaps no majority. They find any other error again.
-                Ok(_) | Err(Failure::Rejected(Rejected::DiskFull)) => StepOutcome::Begun,
-                Err(failure) if cx.env.read.strict && !self.steps.writes() => return Err(failure),
-                Err(failure) if failure.is_unavailable() => StepOutcome::Begun,
+                Ok(_) => StepOutcome::Begun,
+                Err(failure)
+                    if matches!(failure, Failure::Rejected(Rejected::DiskFull))
+                        || failure.is_unavailable() && (!cx.env.read.strict || self.steps.writes()) =>
+                {
+                    cx.transactions.key_by_key += u32::from(!self.steps.writes());
+                    StepOutcome::Begun
+                }
                 Err(failure) => return Err(failure),
             },
             Event::Ended(_, ending) => self.outcome_of(ending?, cx)?,

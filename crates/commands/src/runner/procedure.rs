@@ -226,13 +226,17 @@ pub struct Forecast {
     pub rest_bytes: usize,
 }
 
-/// What the transactions across slots within a command have done.
+/// How a command has used several keys.
 #[derive(Clone, Default, Debug)]
 pub struct TransactionReport {
     /// Transactions across slots that have committed.
     pub commits: u32,
     /// Attempts that have failed, and were followed by another.
     pub retries: u32,
+    /// Transactions across slots with `WATCH`, whether or not they have committed.
+    pub watched: u32,
+    /// Commands on one slot that could not be atomic, and went key by key.
+    pub key_by_key: u32,
     /// The written keys whose locks other servers resolve, for `WAIT`.
     pub keys: Vec<Bytes>,
 }

@@ -95,6 +95,7 @@ fn transactions_are_counted_and_see_their_own_writes() {
         let commits = cluster.servers[0].handle().metrics().total(MetricGroup::Own, "transaction_commits");
         assert_eq!((&*reply_got, commits), (reply, count), "{commands}");
     }
+    assert_eq!(cluster.servers[0].handle().metrics().total(MetricGroup::Own, "watches_across_slots"), 2);
 }
 
 #[test]

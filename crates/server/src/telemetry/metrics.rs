@@ -172,6 +172,8 @@ pub(crate) struct ShardMetrics {
     /// Transactions across slots.
     pub(crate) transaction_commits: Counter,
     pub(crate) transaction_retries: Counter,
+    pub(crate) watches_across_slots: Counter,
+    pub(crate) commands_key_by_key: Counter,
     pub(crate) pubsub: PubSubMetrics,
     pub(crate) client_bytes_in: Counter,
     pub(crate) client_bytes_out: Counter,

@@ -7,7 +7,7 @@ use super::{
     stages::{Part, Stages},
 };
 use crate::{
-    ChangeResult, Exceeded,
+    Change, ChangeResult, Exceeded,
     change::{
         ChangeRefusal,
         lock_step::{End, LockAnswer, LockStep, Locking, UsedKey},
@@ -63,6 +63,7 @@ pub(crate) struct AcrossSlots {
     stages: Stages,
     /// The answer is the result of the only command.
     is_one_command: bool,
+    is_watched: bool,
     /// The first attempt that is blocked ends the transaction.
     pub(super) gives_way: bool,
     /// The id of the open or next attempt, once the first has begun.
@@ -85,7 +86,9 @@ pub(crate) struct AcrossSlots {
 impl AcrossSlots {
     /// The guards of `WATCH` must come first.
     pub(crate) fn new(parts: Vec<Part>) -> AcrossSlots {
+        let first = parts.first().and_then(Part::member).map(|it| &it.change);
         AcrossSlots {
+            is_watched: matches!(first, Some(Change::IfUnchanged { .. } | Change::IfUnwritten(_))),
             stages: Stages::of(parts),
             is_one_command: false,
             gives_way: false,
@@ -115,6 +118,7 @@ impl AcrossSlots {
     }
 
     fn begin_attempt(&mut self, cx: &mut RunContext) -> Result<(), Failure> {
+        cx.transactions.watched += u32::from(self.is_watched && self.id.is_none());
         let id = *self.id.get_or_insert_with(|| AttemptId::first(cx.unique_id()));
         let (Stages { list, written, primary, results, .. }, retries) = (&self.stages, id as u16);
         let locking = match retries {

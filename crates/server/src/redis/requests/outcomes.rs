@@ -181,6 +181,8 @@ impl Handler<'_> {
     fn end_run(&mut self, seq: Seq, RunEnd { ending, rendered, transactions, flushes }: RunEnd) {
         self.driver.metrics.transaction_commits.add(transactions.commits.into());
         self.driver.metrics.transaction_retries.add(transactions.retries.into());
+        self.driver.metrics.watches_across_slots.add(transactions.watched.into());
+        self.driver.metrics.commands_key_by_key.add(transactions.key_by_key.into());
         self.client.written.committed(&transactions.keys, self.connections, &self.driver.shared);
         flushes.into_iter().for_each(|scope| self.client.record_flush(self.driver, scope));
         let run = self.client.runs.open.remove(&seq).expect("the caller has driven it");

@@ -140,6 +140,10 @@ numbers! {
             => counter("transaction_commits", "Transactions and commands across slots that have committed");
         "transaction_retries" counters.transaction_retries.get()
             => counter("transaction_retries", "Attempts of such transactions that were aborted and made again");
+        "watches_across_slots" counters.watches_across_slots.get()
+            => counter("watches_across_slots", "Transactions across slots with WATCH");
+        "commands_key_by_key" counters.commands_key_by_key.get()
+            => counter("commands_key_by_key", "Commands on one slot that could not be atomic, and ran key by key");
         "pubsub_clients" counters.pubsub.subscribers.get() => gauge("pubsub_clients", "Connections with subscriptions");
         "pubsub_subscriptions" counters.pubsub.subscriptions.get()
             => gauge("pubsub_subscriptions", "Subscriptions to channels and patterns");
