@@ -69,8 +69,8 @@ fn no_stand_in_answers_a_read_phase() {
 
 /// `SET 100` is done and was read. `SET 5` has the same time and wins, but only its coordinator has it, which the proposer does not reach.
 /// Returns the proposer and the two coordinators, the writes, and the messages of the second one.
-fn with_tied_writes() -> (Cluster, [u32; 3], [Ticket; 2], Vec<Sent>) {
-    let (mut cluster, [first, second, third]) = start(Bug::TimesShared);
+fn with_tied_writes(bug: Bug) -> (Cluster, [u32; 3], [Ticket; 2], Vec<Sent>) {
+    let (mut cluster, [first, second, third]) = start(bug);
     let (low, high) = (second.min(third), second.max(third));
     let sets =
         [(low, "100"), (high, "5")].map(|(at, value)| cluster.begin(at, "k", plain(value), Level::DEFAULT));
@@ -85,32 +85,35 @@ fn with_tied_writes() -> (Cluster, [u32; 3], [Ticket; 2], Vec<Sent>) {
     (cluster, [first, low, high], sets, late)
 }
 
-/// Lets the read get as far as it can, and then delivers the late messages.
-fn assert_increment_is_read(cluster: &mut Cluster, read: Ticket, sets: [Ticket; 2], late: Vec<Sent>) {
+/// Lets the read get as far as it can, and then delivers the late messages. Returns its value: 5 would lie between 100 and its increment.
+fn end_read(cluster: &mut Cluster, read: Ticket, sets: [Ticket; 2], late: Vec<Sent>) -> String {
     cluster.settle();
     cluster.cut.clear();
     cluster.queue.extend(late);
     cluster.pass(100);
     assert_eq!(written(cluster, sets[0]).time, written(cluster, sets[1]).time);
     let Outcome::Read(found) = &cluster.replies[&read] else { panic!("{:?}", cluster.replies[&read]) };
-    assert_eq!(values(&found.record), ["101"], "5 would lie between 100 and its increment");
+    values(&found.record).concat()
 }
 
 #[test]
 fn no_read_returns_a_write_that_a_change_of_another_write_with_its_time_will_undo() {
-    let (mut cluster, [first, low, high], sets, mut late) = with_tied_writes();
-    // An owner answers the read, accepts the change, and then gets the read's repair.
-    let read = cluster.begin(high, "k", Op::Get, Level::DEFAULT);
-    let repairs = settle_without(&mut cluster, |body| matches!(body, Body::Repair { .. }));
-    assert!(repairs.iter().any(|sent| sent.1.0 == low));
-    late.extend(without_commit(&mut cluster, first, change("+1")));
-    cluster.queue.extend(repairs);
-    assert_increment_is_read(&mut cluster, read, sets, late);
+    let scene = |bug| {
+        let (mut cluster, [first, low, high], sets, mut late) = with_tied_writes(bug);
+        // An owner answers the read, accepts the change, and then gets the read's repair.
+        let read = cluster.begin(high, "k", Op::Get, Level::DEFAULT);
+        let repairs = settle_without(&mut cluster, |body| matches!(body, Body::Repair { .. }));
+        assert!(repairs.iter().any(|sent| sent.1.0 == low));
+        late.extend(without_commit(&mut cluster, first, change("+1")));
+        cluster.queue.extend(repairs);
+        end_read(&mut cluster, read, sets, late)
+    };
+    assert_eq!([Bug::TimesShared, Bug::TiesIgnored].map(scene), ["101", "5"]);
 }
 
 #[test]
 fn a_proposer_holds_back_a_write_that_its_change_will_undo() {
-    let (mut cluster, [first, low, high], sets, late) = with_tied_writes();
+    let (mut cluster, [first, low, high], sets, late) = with_tied_writes(Bug::TimesShared);
     // Without an attached proposal, the proposer votes first.
     cluster.begin(first, "k", change("+1"), UNATTACHED);
     let votes = settle_without(&mut cluster, is_acceptance);
@@ -118,7 +121,7 @@ fn a_proposer_holds_back_a_write_that_its_change_will_undo() {
     cluster.queue.extend(late);
     cluster.settle();
     let read = cluster.begin(high, "k", Op::Get, Level::DEFAULT);
-    assert_increment_is_read(&mut cluster, read, sets, votes);
+    assert_eq!(end_read(&mut cluster, read, sets, votes), "101");
 }
 
 #[test]
