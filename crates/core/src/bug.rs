@@ -200,7 +200,7 @@ bugs! {
     LateForwardsApplied,
     /// R45: two owners may give the same timestamp to their writes of a key.
     TimesShared,
-    /// R45: they may, and an owner counts for a strict read although its open proposal ties with its record.
+    /// R45: they may. An owner accepts an offer that ties with its record, and counts for a strict read although its open proposal does.
     TiesIgnored,
     /// R38: `DEL` is a plain write, minted by whichever server receives it.
     DeleteAnywhere,

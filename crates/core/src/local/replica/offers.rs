@@ -62,7 +62,7 @@ impl Offers {
         // A plain write replaces the causal writes that were complete before it.
         let replaces_all =
             record.versions.iter().all(|it| it.kind == Kind::Register || write.ctx.contains(it.dot));
-        if write.time > floor && replaces_all {
+        if (write.time > floor || write.time == floor && cx.config.bug.is(Bug::TiesIgnored)) && replaces_all {
             return Ok(());
         }
         let token = record.token();
