@@ -16,9 +16,20 @@ pub(super) fn is_name(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte))
 }
 
+/// The partitions of AWS with a domain of their own, by the beginning of their regions' names.
+const PARTITIONS: [(&str, &str); 6] = [
+    ("cn-", "amazonaws.com.cn"),
+    ("eusc-", "amazonaws.eu"),
+    ("eu-isoe-", "cloud.adc-e.uk"),
+    ("us-iso-", "c2s.ic.gov"),
+    ("us-isob-", "sc2s.sgov.gov"),
+    ("us-isof-", "csp.hci.ic.gov"),
+];
+
 pub(super) fn aws_domain(region: &str) -> Result<String, String> {
+    let partition = PARTITIONS.iter().find(|(prefix, _)| region.starts_with(prefix));
     match is_name(region) {
-        true => Ok(format!("{region}.amazonaws.com{}", if region.starts_with("cn-") { ".cn" } else { "" })),
+        true => Ok(format!("{region}.{}", partition.map_or("amazonaws.com", |(_, domain)| domain))),
         false => Err("--s3-region is no name of a region, such as eu-central-1".to_owned()),
     }
 }
@@ -47,7 +58,20 @@ pub(super) fn locate(
 
 #[cfg(test)]
 mod tests {
-    use super::locate;
+    use super::{aws_domain, locate};
+
+    #[test]
+    fn each_partition_has_its_domain() {
+        for (region, domain) in [
+            ("eu-west-1", "amazonaws.com"),
+            ("us-gov-west-1", "amazonaws.com"),
+            ("cn-north-1", "amazonaws.com.cn"),
+            ("eusc-de-east-1", "amazonaws.eu"),
+            ("us-isob-east-1", "sc2s.sgov.gov"),
+        ] {
+            assert_eq!(aws_domain(region), Ok(format!("{region}.{domain}")));
+        }
+    }
 
     #[test]
     fn the_bucket_is_in_the_host_or_in_the_path() {
