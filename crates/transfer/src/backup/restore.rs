@@ -11,7 +11,7 @@ use super::{
     present::{PresentEntries, RestoreMode, are_among},
     record::Content,
     stream::{Merge, Part},
-    users::{Policy, namespaces_in},
+    users::{Applied, Policy, namespaces_in},
     verify::check_objects,
     watch::RestoreWatch,
 };
@@ -70,6 +70,8 @@ pub struct Restored {
     pub users: usize,
     /// The number of settings.
     pub settings: usize,
+    /// The settings and users' levels that do not fit the cluster. Each has a warning.
+    pub unfit: usize,
     /// The numbers of users and settings that were not asked for.
     pub left_out: (usize, usize),
     /// The keys that had other values before the writing began. `None`: they were not read.
@@ -141,13 +143,10 @@ pub fn restore(
         RestoreMode::Replace => destinations.switch().map(Ok)?,
         _ => destinations.configure(mode, progress),
     };
-    let applied = configured.and_then(|()| policy.map(|policy| policy.apply(cluster, only)).transpose());
-    let (users, settings) =
+    let applied =
+        configured.and_then(|()| policy.map(|policy| policy.apply(cluster, only, progress)).transpose());
+    let Applied { users, settings, unfit } =
         applied.map_err(|why| format!("the keys are restored, but {why}"))?.unwrap_or_default();
-    let left_out = match Policy::decode(&json) {
-        Ok(policy) if !options.with_users && options.new_name.is_none() => policy.counts(only),
-        _ => Default::default(),
-    };
     Ok(Restored {
         summary: summary.clone(),
         written,
@@ -155,10 +154,21 @@ pub fn restore(
         namespaces: destinations.names(),
         users,
         settings,
-        left_out,
+        unfit,
+        left_out: left_out(&json, options),
         overwritten,
         last_before,
     })
+}
+
+/// The numbers of users and settings that `--with-users` would have restored.
+fn left_out(policy: &[u8], options: &RestoreOptions) -> (usize, usize) {
+    match Policy::decode(policy) {
+        Ok(policy) if !options.with_users && options.new_name.is_none() => {
+            policy.counts(options.namespace.as_deref())
+        }
+        _ => Default::default(),
+    }
 }
 
 /// A backup with the manifests of its chain.

@@ -6,7 +6,10 @@ use crate::{
     namespaces::{EDIT_TIMEOUT, NamespaceDefinition, OnlyNamespaces},
     retry::Retry,
 };
-use clockwise_admin::client::Client;
+use clockwise_admin::{
+    client::Client,
+    error::{Error, Result as AdminResult},
+};
 use clockwise_core::base::small_sort::SmallSort;
 use clockwise_policy::{DEFAULT_USER, Users};
 use serde::Deserialize;
@@ -96,16 +99,19 @@ impl Policy {
         Ok(())
     }
 
-    /// Sets the settings and the users one by one; those that only the cluster has stay. Returns the numbers of users and settings.
-    /// With `only`, sets nothing but the users of that namespace.
-    pub(super) fn apply(mut self, cluster: &Cluster, only: Option<&str>) -> Result<(usize, usize)> {
+    /// Sets the settings and the users one by one; those that only the cluster has stay. With `only`, sets nothing but the users of
+    /// that namespace.
+    pub(super) fn apply(
+        mut self,
+        cluster: &Cluster,
+        only: Option<&str>,
+        progress: &Progress,
+    ) -> Result<Applied> {
         self.settings.retain(|_, _| only.is_none());
         let mut client = cluster.client()?.wait_up_to(EDIT_TIMEOUT)?;
-        if !self.settings.is_empty() {
-            let words = self.settings.iter().flat_map(|(name, value)| [name.as_str(), value]);
-            let set = client.call_words(&["CW.CONFIG", "SET"].into_iter().chain(words).collect::<Vec<_>>());
-            set.map_err(|error| format!("the settings and users are not: {error}"))?;
-        }
+        let mut unfit = set_settings(&mut client, &self.settings)
+            .map_err(|error| format!("the settings and users are not: {error}"))?;
+        let settings = self.settings.len() - unfit.len();
         let own = client.call(&[b"ACL", b"WHOAMI"])?;
         let mut users: Vec<_> =
             self.users.iter().filter(|user| only.is_none() || user.namespace() == only).collect();
@@ -118,10 +124,8 @@ impl Policy {
             )
         });
         for user in &users {
-            let rules = user.restoring_rules();
-            let words =
-                [b"ACL", &b"SETUSER"[..], user.name()].into_iter().chain(rules.iter().map(Vec::as_slice));
-            client.call(&words.collect::<Vec<_>>()).map_err(|error| {
+            let mut rules = user.restoring_rules();
+            let left_out = set_user(&mut client, user.name(), &mut rules).map_err(|error| {
                 let advice =
                     match error.is(ReplyError::Other) && rules.iter().any(|it| it == b"startup-password") {
                         true => ". The servers of the backup had a --password: start these with one too",
@@ -129,7 +133,57 @@ impl Policy {
                     };
                 format!("the user `{}` is not: {error}{advice}", user.name().escape_ascii())
             })?;
+            unfit.extend(left_out);
         }
-        Ok((users.len(), self.settings.len()))
+        unfit.iter().for_each(|what| progress.warn(what.clone()));
+        Ok(Applied { users: users.len(), settings, unfit: unfit.len() })
+    }
+}
+
+/// The numbers of users and settings that were set, and of settings and users' levels that the cluster has refused.
+#[derive(Default)]
+pub(super) struct Applied {
+    pub(super) users: usize,
+    pub(super) settings: usize,
+    pub(super) unfit: usize,
+}
+
+/// Why the cluster refuses the content of an edit. `None` if the edit has failed for another reason.
+fn refusal(error: &Error) -> Option<&str> {
+    error.reply()?.strip_prefix("ERR ").filter(|_| error.is(ReplyError::Other))
+}
+
+/// Sets the settings that fit the cluster, and returns a warning for each other one.
+fn set_settings(client: &mut Client, settings: &BTreeMap<String, String>) -> AdminResult<Vec<String>> {
+    let words = settings.iter().flat_map(|(name, value)| [name.as_str(), value]);
+    if settings.is_empty()
+        || client.call_words(&Vec::from_iter(["CW.CONFIG", "SET"].into_iter().chain(words))).is_ok()
+    {
+        return Ok(Vec::new());
+    }
+    let mut warnings = Vec::new();
+    for (name, value) in settings {
+        if let Err(error) = client.call_words(&["CW.CONFIG", "SET", name, value]) {
+            let Some(why) = refusal(&error) else { return Err(error) };
+            warnings.push(format!("the setting {} is not restored: {why}", name.escape_debug()));
+        }
+    }
+    Ok(warnings)
+}
+
+/// Sets a user without the levels that the cluster has too few replicas for, and returns a warning for each of these.
+fn set_user(client: &mut Client, name: &[u8], rules: &mut Vec<Vec<u8>>) -> AdminResult<Vec<String>> {
+    let mut warnings = Vec::new();
+    loop {
+        let words = [b"ACL", &b"SETUSER"[..], name].into_iter().chain(rules.iter().map(Vec::as_slice));
+        let Err(error) = client.call(&Vec::from_iter(words)) else { return Ok(warnings) };
+        let Some(why) = refusal(&error) else { return Err(error) };
+        let is_refused_level = |rule: &Vec<u8>| {
+            (rule.starts_with(b"read-level=") || rule.starts_with(b"write-level="))
+                && why.contains(&format!("'{}'", rule.escape_ascii()))
+        };
+        let Some(at) = rules.iter().position(is_refused_level) else { return Err(error) };
+        rules.remove(at);
+        warnings.push(format!("the user `{}` is restored without a level: {why}", name.escape_ascii()));
     }
 }

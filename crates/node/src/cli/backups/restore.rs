@@ -114,6 +114,7 @@ impl RestoreFrom {
         let code = if restored.has_evicted && !options.allow_eviction
             || options.mode == RestoreMode::Fill && written.kept > 0
             || summary.may_lack_writes()
+            || restored.unfit > 0
         {
             INCOMPLETE.into()
         } else {

@@ -186,6 +186,28 @@ fn a_restored_user_does_not_take_over_the_user_of_a_team() {
 }
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
+fn settings_and_levels_that_need_more_replicas_are_named_and_the_rest_is_restored() {
+    let source = TestCluster::ready(2, &FLAGS);
+    let edits = "CW.CONFIG SET write-level 2 slowlog-max-len 7; ACL SETUSER shop on >sesame ~* +@all read-level=2 write-level=one";
+    assert_eq!(send(&source, &format!("SET k v; {edits}")), "OK");
+    let drill = TestCluster::servers(1, &FLAGS);
+    harness::finish([drill.init_command(), vec!["--replicas=1".to_owned()]].concat()).assert_ok();
+    drill.wait_until_ready();
+    let done = run(drill.cluster(0), &["restore", "--with-users", "--from", &back_up(&source, &[]).0]);
+    for part in [
+        "the setting write-level is not restored",
+        "`shop` is restored without a level",
+        "2 users and 1 settings",
+    ] {
+        done.assert_says(3, part);
+    }
+    assert_eq!(send(&drill, "AUTH shop sesame; GET k"), "v");
+    assert!(send(&drill, "CONFIG GET slowlog-max-len").ends_with('7'));
+    assert!(send(&drill, "ACL LIST").contains("write-level=one"));
+}
+
+#[test]
 #[ignore = "long: fills a cluster"]
 fn a_restore_and_an_import_stop_before_a_disk_evicts() {
     let source = TestCluster::ready(1, &FLAGS);
