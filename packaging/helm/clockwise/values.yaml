@@ -14,10 +14,10 @@ servers: 3
 # Copies of every key in a new cluster. Keep it equal to the cluster's number: below 3, `safeStopSeconds` is ignored.
 copies: 3
 
-# Lets the cluster add and remove pods with its load. `servers` is then ignored. `settings` takes the targets, such as `autoscale-cpu`.
+# Lets the cluster add pods to `servers`, and remove them, with its load. `settings` takes the targets, such as `autoscale-cpu`.
 autoscale:
   enabled: false
-  # Also the size of a new cluster.
+  # Both count all pods. A new cluster has `min` of them, but at least `servers`.
   min: 3
   max: 6
 
@@ -38,7 +38,7 @@ settings:
   # Equal pods get equal shares, whatever the size of their nodes.
   weight: 1
 
-# The default settings take up to 640 MiB. Raise the limit together with `settings.memory`.
+# The default settings take up to 640 MiB, and less under a limit below 1Gi. Raise the limit together with `settings.memory`.
 resources:
   requests: { cpu: 500m, memory: 1Gi }
   limits: { memory: 1Gi }

@@ -70,8 +70,9 @@ def pod_ids():
     return {pod["metadata"]["uid"] for pod in items(f"pods {SERVERS}")}
 
 
-def replicas():
-    return int(read("kubectl get statefulset clockwise -o jsonpath={.spec.replicas}"))
+def replicas() -> int:
+    """Of the chart's StatefulSet and of the scaler's together."""
+    return sum(found["spec"]["replicas"] for found in items("statefulsets"))
 
 
 def node_of(pod):
@@ -113,7 +114,7 @@ def install(flags="", chart=CHART):
 
 def print_state():
     for command in [
-        "kubectl get pods,pvc,jobs -o wide",
+        "kubectl get statefulsets,pods,pvc,jobs -o wide",
         "kubectl get events --sort-by lastTimestamp | tail -25",
         "kubectl logs -l app.kubernetes.io/name=clockwise --all-containers --prefix --tail 15",
         clockwise("status"),

@@ -3,6 +3,7 @@ import json
 import sys
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import redis
@@ -25,8 +26,7 @@ AUTOSCALE = "--set autoscale.enabled=true,autoscale.max=5,settings.autoscale-coo
 
 def restart_all(flags=""):
     before = pod_ids()
-    run(upgrade(f"--set-string podAnnotations.run={now():.0f} {flags}"))
-    read("kubectl rollout status statefulset/clockwise --timeout 10m")
+    run(upgrade(f"--set-string podAnnotations.run={now():.0f} --wait --wait-for-jobs --timeout 15m {flags}"))
     assert not before & pod_ids()
 
 
@@ -166,9 +166,42 @@ def client_side():
     install("--server-side=false")
     writers = Writers()
     switch_autoscale_on()
-    assert not attempt("helm rollback clockwise")[0] and "--remove s4" in read("kubectl logs job/clockwise-guard-back")
+    assert not attempt("helm rollback clockwise 1")[0] and "--remove s4" in read("kubectl logs job/clockwise-guard-back")
     assert replicas() == 4
     writers.check_writes()
+
+
+def extra_pods() -> None:
+    """The pods that automatic scaling adds are upgraded in turn, and outlast every way of applying the chart."""
+    values = f"{AUTOSCALE},autoscale.min=4,drainSeconds=1,dnsCacheSeconds=5"
+    install(values)
+    await_stable(4)
+    run(clockwise("autoscale pause"))
+    writers, before = Writers(), pod_ids()
+    assert read("kubectl get pdb clockwise -o jsonpath={.status.expectedPods}") == "4"
+    run(upgrade("--server-side=false --force-replace --wait --wait-for-jobs"))
+    for way in ["", "--server-side --force-conflicts --field-manager another-tool"]:
+        run(f"helm template clockwise {CHART} --set sentinel.enabled=true {values} --no-hooks -s templates/statefulset.yaml | kubectl apply {way} -f -")
+    assert "before you switch it off" in attempt(upgrade("--set autoscale.enabled=false"))[1]
+    run("kubectl delete statefulset clockwise --cascade=orphan")
+    run(upgrade("--set storage.size=5Gi --wait --wait-for-jobs"))
+    assert read("kubectl get statefulset clockwise-extra -o jsonpath={..storage}") == "5Gi"
+    await_stable(4)
+    assert pod_ids() == before
+
+    with ThreadPoolExecutor() as pool:
+        restart = pool.submit(restart_all, "--set settings.memory=200MiB,autoscale.min=3")
+        while not restart.done():
+            assert ready_pods() >= 3, "both StatefulSets restart a pod at the same time"
+            time.sleep(1)
+        restart.result()
+    assert "200MiB" in read("kubectl get pod clockwise-extra-0 -o json")
+    run(clockwise("autoscale resume"))
+    await_stable(3, 600)
+    writers.check_pauses(None)
+    writers.check_writes()
+    run("helm uninstall clockwise --wait")
+    until("both StatefulSets are gone", lambda: not items("statefulsets") and not pod_ids(), 90)
 
 
 def autoscale():
@@ -221,7 +254,10 @@ def scaler_faults():
     install(f"{AUTOSCALE} --set settings.autoscale-timeout-ms=60s")
     writers = Writers()
     account = "--as system:serviceaccount:default:clockwise-autoscale"
-    for right in ["delete pvc/data-clockwise-2", "get secrets", "patch statefulset/clockwise", "delete pod/clockwise-3"]:
+    for right in [
+        "delete pvc/data-clockwise-2", "get secrets", "patch statefulset/clockwise --subresource scale", "patch statefulset/clockwise-extra",
+        "delete pod/clockwise-extra-0",
+    ]:
         assert not attempt(f"kubectl auth can-i {right} {account}")[0], right
 
     def explains(text):
@@ -240,7 +276,7 @@ def scaler_faults():
     spare = sorted({f"node{number}" for number in range(1, 6)} - {node_of(f"clockwise-{number}") for number in range(3)})[0]
     run(f"kubectl cordon {spare}")
     attempt("kubectl create -f -", manifest)
-    until("an event names the pending pod", lambda: any("clockwise-4 is pending" in event for event in events()), 240)
+    until("an event names the pending pod", lambda: any("clockwise-extra-1 is pending" in event for event in events()), 240)
     until("the pending pod and its claim are gone", lambda: has_only(4))
 
     run(f"kubectl uncordon {spare}")
@@ -248,7 +284,7 @@ def scaler_faults():
     kill(last_actor("asks the provider"))
     await_stable(5, 300)
 
-    run("kubectl scale statefulset clockwise --replicas 4")
+    run("kubectl scale statefulset clockwise-extra --replicas 1")
     until("the member has its pod again", lambda: replicas() == 5, 60)
     await_stable(5)
 

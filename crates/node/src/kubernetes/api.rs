@@ -6,16 +6,14 @@ use std::{thread::sleep, time::Duration};
 
 /// The field manager of these requests.
 const MANAGER: &str = "clockwise";
-/// The chart sets this annotation on a StatefulSet whose manifest has no `replicas`.
-const LEFT_OUT: &str = "clockwise/replicas-left-out";
 /// How often a change is tried while others change the StatefulSet, as its controller does with the status.
 const ATTEMPTS: usize = 8;
-const CONFLICT: Option<u16> = Some(409);
+pub(super) const CONFLICT: Option<u16> = Some(409);
 pub(super) const FORBIDDEN: Option<u16> = Some(403);
 const NOT_FOUND: Option<u16> = Some(404);
 
-/// The state of a pod's volume claim.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+/// The state of a pod's volume claim. Of several claims, the one that comes last here counts.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Claim {
     Absent,
     /// It has never had a volume, and so has no data.
@@ -29,9 +27,16 @@ pub(super) enum Claim {
 
 /// A StatefulSet. Pods and claims are named by their ordinals.
 pub(super) trait StatefulSet {
-    fn replicas(&self) -> Result<u32, ApiError>;
+    /// The ordinal of the first pod.
+    fn first(&self) -> u32;
 
-    /// Replaces the number of pods by what `change` makes of it, unless it has changed in between. Returns the new number.
+    /// The headless service that names the pods.
+    fn service(&self) -> &str;
+
+    /// The ordinal after the last pod.
+    fn end(&self) -> Result<u32, ApiError>;
+
+    /// Replaces the [end](StatefulSet::end) by what `change` makes of it, unless it has changed in between. Returns the new end.
     fn scale(&self, change: &dyn Fn(u32) -> Result<u32, String>) -> Result<u32, ApiError>;
 
     fn claim(&self, ordinal: u32) -> Result<Claim, ApiError>;
@@ -45,8 +50,8 @@ pub(super) trait StatefulSet {
 
     fn pause(&self);
 
-    fn grow_to(&self, least: u32) -> Result<u32, ApiError> {
-        self.scale(&|replicas| Ok(replicas.max(least)))
+    fn grow_to(&self, least_end: u32) -> Result<u32, ApiError> {
+        self.scale(&|end| Ok(end.max(least_end)))
     }
 }
 
@@ -56,50 +61,51 @@ pub(super) fn check_name(name: &str) -> Result<(), String> {
     if is_valid { Ok(()) } else { Err(format!("{name:?} is no name of Kubernetes")) }
 }
 
-pub(super) struct Api {
-    connection: Connection,
-    name: String,
-    volume: String,
+pub(super) struct Api<'a> {
+    connection: &'a Connection,
+    pub(super) name: String,
+    first: u32,
+    service: String,
+    /// The names of the templates for volume claims.
+    volumes: Vec<String>,
 }
 
-impl Api {
-    pub(super) fn of_pod(name: &str, volume: &str) -> Result<Api, String> {
-        [name, volume].into_iter().try_for_each(check_name)?;
-        Ok(Api { connection: Connection::of_pod()?, name: name.to_owned(), volume: volume.to_owned() })
+impl<'a> Api<'a> {
+    /// Reads how the StatefulSet names its pods and claims.
+    pub(super) fn open(connection: &'a Connection, name: &str) -> Result<Api<'a>, ApiError> {
+        Api::like(connection, name, &Api::like(connection, name, &Value::Null)?.read()?)
     }
 
-    /// When a field leaves a manifest, Kubernetes resets it, which means one pod. With server-side apply a second manager
-    /// prevents that. With client-side apply nothing does, so this fails.
-    pub(super) fn take_over_replicas(&self) -> Result<String, ApiError> {
-        let name = &self.name;
-        for _ in 0..ATTEMPTS {
-            let Some(set) =
-                self.find(&self.set_path(""))?.filter(|it| it["metadata"]["annotations"][LEFT_OUT].is_null())
-            else {
-                return Ok(format!("no manifest sets the number of pods of {name}"));
-            };
-            let mut managers = set["metadata"]["managedFields"].as_array().into_iter().flatten();
-            if !managers.any(|it| it["operation"] == "Apply" && it["manager"] != MANAGER) {
-                let advice = "use `helm upgrade --set autoscale.enabled=true` instead, or first apply the present manifest server-side";
-                return Err(format!(
-                    "{name} was applied client-side, so this change would leave it one pod: {advice}"
-                )
-                .into());
-            }
-            let replicas = &set["spec"]["replicas"];
-            let metadata = json!({ "name": name, "resourceVersion": set["metadata"]["resourceVersion"] });
-            let scale = json!({ "apiVersion": "autoscaling/v1", "kind": "Scale", "metadata": metadata, "spec": { "replicas": replicas } });
-            let path = self.set_path(&format!("/scale?fieldManager={MANAGER}&force=true"));
-            match self.connection.send("PATCH", &path, Some(("application/apply-patch+yaml", scale))) {
-                Err(error) if error.status == CONFLICT => {}
-                result => return result.map(|_| format!("{name} keeps its {replicas} pods")),
-            }
-        }
-        Err(self.keeps_changing())
+    /// For a StatefulSet that names its pods and claims as `set` does. It need not exist.
+    pub(super) fn like(connection: &'a Connection, name: &str, set: &Value) -> Result<Api<'a>, ApiError> {
+        let (spec, text) = (&set["spec"], |value: &Value| value.as_str().unwrap_or_default().to_owned());
+        let templates = spec["volumeClaimTemplates"].as_array().into_iter().flatten();
+        let volumes = Vec::from_iter(templates.map(|it| text(&it["metadata"]["name"])));
+        volumes.iter().map(String::as_str).chain([name]).try_for_each(check_name)?;
+        let first = spec["ordinals"]["start"].as_u64().unwrap_or(0) as u32;
+        Ok(Api { connection, name: name.to_owned(), first, service: text(&spec["serviceName"]), volumes })
+    }
+
+    pub(super) fn read(&self) -> Result<Value, ApiError> {
+        self.connection.send("GET", &self.set_path(""), None)
+    }
+
+    pub(super) fn find(&self) -> Result<Option<Value>, ApiError> {
+        self.get(&self.set_path(""))
+    }
+
+    /// Creates or changes the StatefulSet. Unlike a `POST`, this request can be allowed for one name alone.
+    pub(super) fn apply(&self, set: Value) -> Result<(), ApiError> {
+        let path = self.set_path(&format!("?fieldManager={MANAGER}&force=true"));
+        self.connection.send("PATCH", &path, Some(("application/apply-patch+yaml", set))).map(drop)
+    }
+
+    pub(super) fn delete_without_pods(&self) -> Result<(), ApiError> {
+        self.connection.send("DELETE", &self.set_path("?propagationPolicy=Orphan"), None).map(drop)
     }
 
     pub(super) fn pod(&self, ordinal: u32) -> Result<Option<Value>, ApiError> {
-        self.find(&self.pod_path(ordinal))
+        self.get(&self.pod_path(ordinal))
     }
 
     /// Kubernetes then restarts that container, and keeps the pod.
@@ -109,22 +115,18 @@ impl Api {
         self.connection.send("PATCH", &self.pod_path(ordinal), body).map(drop)
     }
 
-    fn keeps_changing(&self) -> ApiError {
-        format!("others keep changing the StatefulSet {}", self.name).into()
-    }
-
-    fn find(&self, path: &str) -> Result<Option<Value>, ApiError> {
+    fn get(&self, path: &str) -> Result<Option<Value>, ApiError> {
         match self.connection.send("GET", path, None) {
             Err(error) if error.status == NOT_FOUND => Ok(None),
             result => result.map(Some),
         }
     }
 
-    /// The number of pods, and the metadata of the StatefulSet.
+    /// The ordinal after the last pod, and the metadata of the StatefulSet.
     fn read_scale(&self) -> Result<(u32, Value), ApiError> {
         let mut scale = self.connection.send("GET", &self.set_path("/scale"), None)?;
         // Kubernetes leaves a zero out.
-        Ok((scale["spec"]["replicas"].as_u64().unwrap_or(0) as u32, scale["metadata"].take()))
+        Ok((self.first + scale["spec"]["replicas"].as_u64().unwrap_or(0) as u32, scale["metadata"].take()))
     }
 
     fn set_path(&self, rest: &str) -> String {
@@ -139,49 +141,61 @@ impl Api {
         self.core_path(&format!("pods/{}-{ordinal}", self.name))
     }
 
-    fn claim_path(&self, ordinal: u32) -> String {
-        self.core_path(&format!("persistentvolumeclaims/{}-{}-{ordinal}", self.volume, self.name))
+    fn claim_paths(&self, ordinal: u32) -> impl Iterator<Item = String> {
+        let path =
+            move |volume| self.core_path(&format!("persistentvolumeclaims/{volume}-{}-{ordinal}", self.name));
+        self.volumes.iter().map(path)
     }
 }
 
-impl StatefulSet for Api {
-    fn replicas(&self) -> Result<u32, ApiError> {
+impl StatefulSet for Api<'_> {
+    fn first(&self) -> u32 {
+        self.first
+    }
+
+    fn service(&self) -> &str {
+        &self.service
+    }
+
+    fn end(&self) -> Result<u32, ApiError> {
         Ok(self.read_scale()?.0)
     }
 
     fn scale(&self, change: &dyn Fn(u32) -> Result<u32, String>) -> Result<u32, ApiError> {
         for _ in 0..ATTEMPTS {
             let (before, metadata) = self.read_scale()?;
-            let replicas = change(before)?;
-            if replicas == before {
-                return Ok(replicas);
+            let end = change(before)?;
+            if end == before {
+                return Ok(end);
             }
+            let replicas = end.saturating_sub(self.first);
             let patch = json!({ "metadata": { "resourceVersion": metadata["resourceVersion"] }, "spec": { "replicas": replicas } });
             let path = self.set_path(&format!("/scale?fieldManager={MANAGER}"));
             match self.connection.send("PATCH", &path, Some(("application/merge-patch+json", patch))) {
                 Err(error) if error.status == CONFLICT => {}
-                result => return result.map(|_| replicas),
+                result => return result.map(|_| end),
             }
         }
-        Err(self.keeps_changing())
+        Err(format!("others keep changing the StatefulSet {}", self.name).into())
     }
 
     fn claim(&self, ordinal: u32) -> Result<Claim, ApiError> {
-        Ok(match self.find(&self.claim_path(ordinal)) {
-            Err(error) if error.status == FORBIDDEN => Claim::Forbidden,
-            Err(error) => return Err(error),
-            Ok(None) => Claim::Absent,
-            Ok(Some(claim)) if claim["metadata"]["deletionTimestamp"].is_string() => Claim::Deleted,
-            Ok(Some(claim)) if claim["spec"]["volumeName"].is_null() => Claim::Unbound,
-            Ok(Some(_)) => Claim::Bound,
-        })
+        let state = |path: String| match self.get(&path) {
+            Err(error) if error.status == FORBIDDEN => Ok(Claim::Forbidden),
+            Err(error) => Err(error),
+            Ok(None) => Ok(Claim::Absent),
+            Ok(Some(claim)) if claim["metadata"]["deletionTimestamp"].is_string() => Ok(Claim::Deleted),
+            Ok(Some(claim)) if claim["spec"]["volumeName"].is_null() => Ok(Claim::Unbound),
+            Ok(Some(_)) => Ok(Claim::Bound),
+        };
+        self.claim_paths(ordinal).try_fold(Claim::Absent, |all, path| Ok(all.max(state(path)?)))
     }
 
     fn delete_claim(&self, ordinal: u32) -> Result<(), ApiError> {
-        match self.connection.send("DELETE", &self.claim_path(ordinal), None) {
+        self.claim_paths(ordinal).try_for_each(|path| match self.connection.send("DELETE", &path, None) {
             Err(error) if error.status != NOT_FOUND => Err(error),
             _ => Ok(()),
-        }
+        })
     }
 
     fn obstacle(&self, ordinal: u32) -> Option<String> {
@@ -195,9 +209,14 @@ impl StatefulSet for Api {
     }
 
     fn record_event(&self, pod: &str, message: &str, is_warning: bool) -> Result<(), ApiError> {
+        // Operators look at the chart's own StatefulSet.
+        let metadata = self.read()?["metadata"].take();
+        let owner = Some(&metadata["ownerReferences"][0])
+            .filter(|it| it["kind"] == "StatefulSet")
+            .unwrap_or(&metadata);
         let set = json!({
-            "apiVersion": "apps/v1", "kind": "StatefulSet", "namespace": self.connection.namespace, "name": self.name,
-            "uid": self.read_scale()?.1["uid"],
+            "apiVersion": "apps/v1", "kind": "StatefulSet", "namespace": self.connection.namespace, "name": owner["name"],
+            "uid": owner["uid"],
         });
         let now = clockwise_tls::format_time(clockwise_tls::now_s());
         let event = json!({

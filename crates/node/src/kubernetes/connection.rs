@@ -9,11 +9,12 @@ use std::{
     io::{Read, Write},
     net::TcpStream,
     path::Path,
+    thread::sleep,
     time::Duration,
 };
 use ureq::{
     Agent,
-    http::Request,
+    http::{Request, Response, StatusCode},
     unversioned::{
         resolver::DefaultResolver,
         transport::{self, Buffers, ConnectionDetails, LazyBuffers, NextTimeout, Transport},
@@ -23,6 +24,8 @@ use ureq::{
 const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 /// For connecting, and for each read and write.
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// How many seconds in all a request waits for a busy API server.
+const PATIENCE_S: u64 = 20;
 
 /// Why a request has failed.
 #[derive(Debug, thiserror::Error)]
@@ -76,7 +79,7 @@ impl Connection {
         })
     }
 
-    /// `body`: its content type and its contents.
+    /// `body`: its content type and its contents. Repeats the request while the API server asks for that.
     pub(super) fn send(
         &self,
         method: &str,
@@ -93,7 +96,13 @@ impl Connection {
             .header("Content-Type", content_type)
             .body(body)
             .map_err(|error| format!("{path}: {error}"))?;
-        let mut response = self.agent.run(request).map_err(silent)?;
+        let mut response = self.agent.run(request.clone()).map_err(silent)?;
+        let mut left_s = PATIENCE_S;
+        while let Some(wait_s) = retry_after_s(&response).filter(|wait_s| *wait_s <= left_s) {
+            left_s -= wait_s;
+            sleep(Duration::from_secs(wait_s));
+            response = self.agent.run(request.clone()).map_err(silent)?;
+        }
         let answer = serde_json::from_slice::<Value>(&response.body_mut().read_to_vec().map_err(silent)?);
         let status = response.status();
         if status.is_success() {
@@ -109,6 +118,15 @@ impl Connection {
             status: Some(status.as_u16()),
             message: format!("the API server answers {status}: {why}"),
         })
+    }
+}
+
+/// How long to wait, if the API server is too busy for the request, or is starting.
+fn retry_after_s<T>(response: &Response<T>) -> Option<u64> {
+    let named = response.headers().get("Retry-After").and_then(|it| it.to_str().ok()?.parse().ok());
+    match response.status() {
+        StatusCode::TOO_MANY_REQUESTS => Some(named.unwrap_or(1).max(1)),
+        status => named.filter(|_| status.is_server_error()).map(|wait_s| wait_s.max(1)),
     }
 }
 
@@ -160,5 +178,25 @@ impl Transport for Socket {
 
     fn is_tls(&self) -> bool {
         true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Response, retry_after_s};
+
+    #[test]
+    fn only_a_busy_or_starting_api_server_is_asked_again() {
+        for (status, header, expected) in [
+            (429, "3", Some(3)),
+            (429, "0", Some(1)),
+            (429, "soon", Some(1)),
+            (503, "2", Some(2)),
+            (500, "", None),
+            (403, "2", None),
+        ] {
+            let response = Response::builder().status(status).header("retry-after", header).body(()).unwrap();
+            assert_eq!(retry_after_s(&response), expected, "{status} {header}");
+        }
     }
 }

@@ -1,22 +1,25 @@
-//! `kubernetes`: the commands with which servers and the jobs of the Helm chart change their StatefulSet.
+//! `kubernetes`: the commands with which servers and the jobs of the Helm chart change StatefulSets.
 //!
 //! | file | contents |
 //! |---|---|
 //! | `connection` | HTTPS to the API server, with the pod's service account |
 //! | `api` | the requests for one StatefulSet, its pods and its volume claims |
+//! | `extra` | the second StatefulSet of the chart, for the pods that automatic scaling adds |
 //! | `provider` | the provider of automatic scaling |
 //! | `together` | the restart of all pods for another peer protocol |
 //! | `zones` | the zones of the pods, which become racks |
 
 mod api;
 mod connection;
+mod extra;
 mod provider;
 mod together;
 pub mod zones;
 
 use crate::out::{self, CommandResult};
-use api::{Api, StatefulSet};
+use api::Api;
 use clap::{Args, ValueEnum};
+use connection::Connection;
 use provider::Provider;
 use std::io;
 
@@ -27,25 +30,23 @@ pub struct Kubernetes {
     /// The StatefulSet, in the namespace of this pod
     #[arg(long, value_name = "NAME")]
     statefulset: String,
-    /// The name of its template for volume claims
-    #[arg(long, value_name = "NAME", default_value = "data")]
-    volume: String,
-    /// For `grow`: the least number of pods
+    /// For `grow`: the least number of pods of both StatefulSets together
     #[arg(long, value_name = "N", default_value = "1")]
     at_least: u32,
     /// For `restart-together`: the new image
     #[arg(long, value_name = "IMAGE")]
     image: Option<String>,
+    /// For `restart-together`: refuse an upgrade to this number of pods if there are more
+    #[arg(long, value_name = "N")]
+    servers: Option<u32>,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
 enum Action {
     /// Answer a request of automatic scaling on standard input
     Provider,
-    /// Raise the number of pods
+    /// Make or update NAME-extra, a copy of the StatefulSet for further pods
     Grow,
-    /// Become a manager of the number of pods, so that the number stays when a manifest leaves it out
-    TakeOver,
     /// Restart the pods of another peer protocol together, with a new image
     RestartTogether,
 }
@@ -53,17 +54,20 @@ enum Action {
 impl Kubernetes {
     /// Runs the action.
     pub fn run(self) -> CommandResult {
-        let api = Api::of_pod(&self.statefulset, &self.volume)?;
+        let (connection, name) = (Connection::of_pod()?, &self.statefulset);
         out::done(match self.action {
             Action::Provider => {
-                Provider::new(&api, &self.statefulset, serde_json::from_reader(io::stdin().lock())?)
-                    .answer()?
-                    .to_string()
+                let request = serde_json::from_reader(io::stdin().lock())?;
+                match Api::open(&connection, name) {
+                    Ok(api) => Provider::new(&api, name, request).answer()?,
+                    Err(why) => request.refuse(why)?,
+                }
+                .to_string()
             }
-            Action::Grow => format!("{} has {} pods", self.statefulset, api.grow_to(self.at_least)?),
-            Action::TakeOver => api.take_over_replicas()?,
+            Action::Grow => extra::grow(&connection, name, self.at_least)?,
             Action::RestartTogether => {
-                together::restart(&api, self.image.as_deref().ok_or("restart-together needs --image")?)?
+                let image = self.image.as_deref().ok_or("restart-together needs --image")?;
+                together::restart(&connection, name, image, self.servers)?
             }
         })
     }

@@ -1,8 +1,8 @@
 //! The provider of automatic scaling for a StatefulSet. Every request may be repeated, also after it has failed halfway.
 //!
-//! A StatefulSet has the pods 0 to n - 1, so new servers follow the last member, and only the last pods can be stopped. A stop
+//! The ordinals of its pods have no gap, so new servers follow the last member, and only the last pods can be stopped. A stop
 //! deletes the claims before the pods: a pod that is left is listed and stopped again, but a claim with data and without a pod
-//! is never deleted unasked.
+//! is never deleted unasked. Members outside the StatefulSet, such as the pods of the chart's own, are left alone.
 
 use super::{
     api::{Claim, FORBIDDEN, StatefulSet},
@@ -33,6 +33,17 @@ pub(super) struct Request {
     warning: bool,
 }
 
+impl Request {
+    /// The answer if the request cannot be carried out. A failure of `may-stop` for every candidate would count as consent.
+    pub(super) fn refuse(&self, why: ApiError) -> Result<Value, ApiError> {
+        if self.action == "may-stop" {
+            Ok(json!({ "allowed": false, "reason": why.message }))
+        } else {
+            Err(why)
+        }
+    }
+}
+
 /// Answers one request.
 pub(super) struct Provider<'a> {
     set: &'a dyn StatefulSet,
@@ -49,11 +60,9 @@ impl<'a> Provider<'a> {
         let Request { action, host, message, warning, .. } = &self.request;
         match action.as_str() {
             "start" => self.start(),
-            // A failure for every candidate would count as consent.
-            "may-stop" => Ok(match self.may_stop() {
-                Ok(()) => json!({ "allowed": true }),
-                Err(why) => json!({ "allowed": false, "reason": why.message }),
-            }),
+            "may-stop" => {
+                self.may_stop().map(|()| json!({ "allowed": true })).or_else(|why| self.request.refuse(why))
+            }
             "stop" => self.stop().map(|()| json!({})),
             "reconcile" => self.reconcile(),
             "event" => self
@@ -66,36 +75,42 @@ impl<'a> Provider<'a> {
 
     /// The ordinal in the address of a pod, and the rest: its domain and port.
     fn split<'b>(&self, address: &'b str) -> Option<(u32, &'b str)> {
-        let rest = address.strip_prefix(self.name)?.strip_prefix('-')?;
-        let (ordinal, rest) = rest.split_at(rest.find(['.', ':'])?);
-        Some((ordinal.parse().ok()?, rest))
+        let (pod, rest) = split_at_domain(address);
+        Some((pod.strip_prefix(self.name)?.strip_prefix('-')?.parse().ok()?, rest))
     }
 
-    /// What follows the ordinal in the caller's own address. A StatefulSet of another namespace may have the same name.
+    /// What follows the pod's name in the caller's own address. A StatefulSet of another namespace may have the same name.
     fn domain(&self) -> Result<String, String> {
         let host = &self.request.host;
         let own = format!("{host}:");
-        let found = self.split(&own).map(|(_, domain)| domain.to_owned());
-        found.ok_or_else(|| {
-            format!("this server advertises {host}, which is no pod of the StatefulSet {}", self.name)
-        })
+        let domain = split_at_domain(&own).1;
+        match self.split(&own).is_some() || domain.split(['.', ':']).nth(1) == Some(self.set.service()) {
+            true => Ok(domain.to_owned()),
+            false => Err(format!(
+                "this server advertises {host}, which is no pod of the StatefulSet {} or its service",
+                self.name
+            )),
+        }
     }
 
     fn ordinal(&self, address: &str) -> Result<u32, String> {
         let domain = self.domain()?;
-        let pod = self.split(address).filter(|(_, rest)| rest.starts_with(&domain));
+        let pod = self
+            .split(address)
+            .filter(|(ordinal, rest)| rest.starts_with(&domain) && *ordinal >= self.set.first());
         pod.map(|(ordinal, _)| ordinal)
             .ok_or_else(|| format!("{address} is no pod of the StatefulSet {}", self.name))
     }
 
     /// The ordinal after the last member, and the address of any pod.
     fn after_members(&self) -> Result<(u32, impl Fn(u32) -> String), String> {
-        self.domain()?;
-        let pods =
-            self.request.members.iter().filter(|it| self.ordinal(it).is_ok()).filter_map(|it| self.split(it));
-        let (last, rest) =
-            pods.max().ok_or_else(|| format!("no member is a pod of the StatefulSet {}", self.name))?;
-        Ok((last + 1, move |ordinal| format!("{}-{ordinal}{rest}", self.name)))
+        let (domain, members) = (self.domain()?, &self.request.members);
+        let rest = members.iter().map(|it| split_at_domain(it).1).find(|rest| rest.starts_with(&domain));
+        let rest = rest.ok_or_else(|| format!("no member has the domain of {}", self.request.host))?;
+        let last = members.iter().filter_map(|it| self.ordinal(it).ok()).max();
+        Ok((last.map_or(self.set.first(), |last| last + 1), move |ordinal| {
+            format!("{}-{ordinal}{rest}", self.name)
+        }))
     }
 
     fn start(&self) -> Result<Value, ApiError> {
@@ -125,11 +140,14 @@ impl<'a> Provider<'a> {
         let pod = format!("{}-{ordinal}", self.name);
         for _ in 0..CLAIM_WAITS {
             match self.set.claim(ordinal)? {
-                Claim::Deleted => _ = self.set.scale(&|replicas| Ok(replicas.min(ordinal)))?,
+                Claim::Deleted => _ = self.set.scale(&|end| Ok(end.min(ordinal)))?,
                 Claim::Forbidden => {
                     // Names the cause, if the account has lost all its rights.
-                    self.set.replicas()?;
-                    return Err(format!("this server has no right to the volume claim of {pod}: see the chart's autoscale.min and autoscale.max").into());
+                    self.set.end()?;
+                    return Err(format!(
+                        "this server has no right to the volume claim of {pod}: see the chart's autoscale.max"
+                    )
+                    .into());
                 }
                 _ => return Ok(()),
             }
@@ -139,18 +157,18 @@ impl<'a> Provider<'a> {
     }
 
     fn may_stop(&self) -> Result<(), ApiError> {
-        let (ordinal, replicas) = (self.ordinal(&self.request.candidate)?, self.set.replicas()?);
-        if ordinal + 1 != replicas {
+        let (ordinal, end) = (self.ordinal(&self.request.candidate)?, self.set.end()?);
+        if ordinal + 1 != end {
             return Err(format!(
                 "{}-{} is the last pod, and must go first",
                 self.name,
-                replicas.saturating_sub(1)
+                end.saturating_sub(1)
             )
             .into());
         }
         match self.set.claim(ordinal)? {
             Claim::Forbidden => {
-                Err("this server has no right to its volume claim: see the chart's autoscale.min"
+                Err("this server has no right to its volume claim: see the chart's autoscale.max"
                     .to_owned()
                     .into())
             }
@@ -163,17 +181,14 @@ impl<'a> Provider<'a> {
             self.request.servers.iter().map(|it| self.ordinal(it)).collect::<Result<_, _>>()?;
         let Some(&first) = named.first() else { return Ok(()) };
         let members = self.request.members.iter().filter_map(|it| self.ordinal(it).ok());
-        let lowered = |replicas: u32| match members
-            .clone()
-            .chain((first..replicas).filter(|it| !named.contains(it)))
-            .max()
-        {
-            Some(other) if other >= first => {
-                Err(format!("{0}-{first} cannot go while {0}-{other} stays", self.name))
-            }
-            _ => Ok(replicas.min(first)),
-        };
-        lowered(self.set.replicas()?)?;
+        let lowered =
+            |end: u32| match members.clone().chain((first..end).filter(|it| !named.contains(it))).max() {
+                Some(other) if other >= first => {
+                    Err(format!("{0}-{first} cannot go while {0}-{other} stays", self.name))
+                }
+                _ => Ok(end.min(first)),
+            };
+        lowered(self.set.end()?)?;
         for ordinal in named.iter().rev() {
             match self.set.delete_claim(*ordinal) {
                 // A pod beyond the chart's bounds must not stay for that. The second attempt names its claim.
@@ -190,8 +205,8 @@ impl<'a> Provider<'a> {
     /// Gives every member a pod, and lists the other pods. An operator who has stopped all pods is not overruled.
     fn reconcile(&self) -> Result<Value, ApiError> {
         let (first, address) = self.after_members()?;
-        let replicas = self.set.scale(&|replicas| Ok(if replicas == 0 { 0 } else { replicas.max(first) }))?;
-        let mut end = replicas.max(first);
+        let kept = |end: u32| Ok(if end == self.set.first() { end } else { end.max(first) });
+        let mut end = self.set.scale(&kept)?.max(first);
         while ((end - first) as usize) < SCALE_HELD && self.set.claim(end)? == Claim::Unbound {
             end += 1;
         }
@@ -199,6 +214,11 @@ impl<'a> Provider<'a> {
         let obstacles = Vec::from_iter(listed.clone().filter_map(|ordinal| self.set.obstacle(ordinal)));
         Ok(json!({ "servers": Vec::from_iter(listed.map(address)), "obstacles": obstacles }))
     }
+}
+
+/// The first label of an address, and the rest.
+fn split_at_domain(address: &str) -> (&str, &str) {
+    address.split_at(address.find(['.', ':']).unwrap_or(address.len()))
 }
 
 #[cfg(test)]
@@ -244,12 +264,20 @@ mod tests {
     }
 
     impl StatefulSet for Fake {
-        fn replicas(&self) -> Result<u32, ApiError> {
+        fn first(&self) -> u32 {
+            0
+        }
+
+        fn service(&self) -> &str {
+            "db"
+        }
+
+        fn end(&self) -> Result<u32, ApiError> {
             self.admit().map(|()| self.replicas.get())
         }
 
         fn scale(&self, change: &dyn Fn(u32) -> Result<u32, String>) -> Result<u32, ApiError> {
-            self.replicas.set(change(self.replicas()?)?);
+            self.replicas.set(change(self.end()?)?);
             (0..self.replicas.get())
                 .for_each(|it| _ = self.claims.borrow_mut().entry(it).or_insert(Claim::Bound));
             Ok(self.replicas.get())
@@ -289,6 +317,28 @@ mod tests {
             let answer = set.ask(3, json!({ "action": "start", "count": count }));
             assert_eq!((answer, set.replicas.get()), (Ok(json!({ "servers": pods(3..3 + count) })), 5));
         }
+    }
+
+    #[test]
+    fn a_second_stateful_set_grows_from_nothing_and_the_first_stays() {
+        let set = Fake::new(0);
+        let ask = |host: &str, mut request: Value| {
+            (request["host"], request["members"]) = (json!(host), pods(0..3));
+            Provider::new(&set, "db-extra", serde_json::from_value(request).unwrap())
+                .answer()
+                .map_err(|it| it.message)
+        };
+        let (own, start) = ("db-1.db.shop.svc", json!({ "action": "start", "count": 1 }));
+        assert!(ask("db-1.other.shop.svc", start.clone()).unwrap_err().contains("or its service"));
+        let new = json!(["db-extra-0.db.shop.svc:7001"]);
+        assert_eq!((ask(own, start), set.replicas.get()), (Ok(json!({ "servers": new })), 1));
+        let allows = |it: &Value| {
+            ask(own, json!({ "action": "may-stop", "candidate": it[0] })).unwrap()["allowed"] == true
+        };
+        assert_eq!([&pods(0..1), &new].map(allows), [false, true]);
+        assert!(ask(own, json!({ "action": "stop", "servers": pods(0..1) })).is_err());
+        ask(own, json!({ "action": "stop", "servers": new })).unwrap();
+        assert_eq!(set.state(), (0, Vec::new()));
     }
 
     #[test]

@@ -1,35 +1,32 @@
-{{/*
-The number of pods, as YAML.
-
-  first        of a new installation
-  most         that may be members
-  replicas     for the manifest
-  kept         that a change to this manifest leaves running
-  leftOut      the manifest has no `replicas`, so that upgrades and rollbacks keep the live number
-  wasLeftOut   neither has the installed manifest
-
-Client-side apply, as in Helm 3, resets a field that leaves the manifest. So such a release keeps the field, with the live number.
-*/}}
+{{/* The `least` and the `most` servers, as YAML. The chart's own StatefulSet always has `servers` of them. */}}
 {{- define "clockwise.size" -}}
+{{- $servers := int .Values.servers -}}
 {{- if (.Values.autoscale).enabled -}}
 {{- $least := int (.Values.autoscale.min | default 3) -}}
 {{- $most := int (.Values.autoscale.max | default 6) -}}
-{{- if gt $least $most -}}
-{{- fail (printf "autoscale.min is %d, which is more than autoscale.max, %d" $least $most) -}}
+{{- range $value, $number := dict "autoscale.min" $least "servers" $servers -}}
+{{- if gt $number $most -}}
+{{- fail (printf "%s is %d, which is more than autoscale.max, %d" $value $number $most) -}}
 {{- end -}}
-{{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "clockwise.name" .) -}}
-{{- $replicas := int (dig "spec" "replicas" 0 $live) -}}
-{{- $wasLeftOut := hasKey (dig "metadata" "annotations" dict $live) "clockwise/replicas-left-out" -}}
-{{- $leftOut := or (not $live) $wasLeftOut -}}
-{{- range dig "metadata" "managedFields" list $live -}}
-{{- $leftOut = or $leftOut (and (eq .manager "helm") (eq .operation "Apply")) -}}
 {{- end -}}
-{{- $most = max $most $replicas -}}
-{{ dict "first" $least "most" $most "kept" (ternary $most (max 1 $replicas) $leftOut) "replicas" $replicas "leftOut" $leftOut "wasLeftOut" $wasLeftOut | toYaml }}
+{{ dict "least" (max $least $servers) "most" $most | toYaml }}
 {{- else -}}
-{{- $servers := int .Values.servers -}}
-{{ dict "first" $servers "most" $servers "kept" $servers "replicas" $servers | toYaml }}
+{{ dict "least" $servers "most" $servers | toYaml }}
 {{- end -}}
+{{- end -}}
+
+{{/* The names that the pods of automatic scaling may have, as JSON. After autoscale.max is lowered, pods beyond it must be removable. */}}
+{{- define "clockwise.extraPods" -}}
+{{- $pods := list -}}
+{{- range until (int (max 64 (include "clockwise.size" . | fromYaml).most)) -}}
+{{- $pods = append $pods (printf "%s-extra-%d" (include "clockwise.name" $) .) -}}
+{{- end -}}
+{{ toJson $pods }}
+{{- end -}}
+
+{{/* A rule of a role, as JSON. Takes the API group, the resource, the list of names, and the verbs. */}}
+{{- define "clockwise.rule" -}}
+{{ dict "apiGroups" (slice . 0 1) "resources" (slice . 1 2) "resourceNames" (index . 2) "verbs" (slice . 3) | toJson }}
 {{- end -}}
 
 {{/* A service account with a role. Takes the root, the component, the rules and the annotations. */}}

@@ -31,7 +31,7 @@ spec:
       args: {{ concat $args ($backup.s3.flags | default list) | toJson }}
       env:
         {{- $env := dict
-          "SERVER" (include "clockwise.servers" (list . (include "clockwise.size" . | fromYaml).first))
+          "SERVER" (include "clockwise.servers" (list . .Values.servers))
           "USER" $backup.user
           "PASSWORD_FILE" "/etc/clockwise/login/password"
           "CACERT" (and $tls "/etc/clockwise/tls/ca.crt")

@@ -12,11 +12,13 @@
 {{ include "clockwise.name" . }}-servers.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end -}}
 
-{{/* The cluster ports of the first pods, separated by commas. Takes the root and the number of pods. */}}
+{{/* The cluster ports of the first pods, separated by commas. Takes the root and the number of pods. Those of automatic scaling come last. */}}
 {{- define "clockwise.servers" -}}
 {{- $root := first . -}}
+{{- $own := int $root.Values.servers -}}
 {{- range $at := until (int (last .)) -}}
-{{ if $at }},{{ end }}{{ include "clockwise.name" $root }}-{{ $at }}.{{ include "clockwise.domain" $root }}:7001
+{{- $pod := ternary (toString $at) (printf "extra-%d" (sub $at $own)) (lt $at $own) -}}
+{{ if $at }},{{ end }}{{ include "clockwise.name" $root }}-{{ $pod }}.{{ include "clockwise.domain" $root }}:7001
 {{- end -}}
 {{- end -}}
 

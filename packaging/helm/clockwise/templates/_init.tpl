@@ -59,13 +59,12 @@
 {{- $tls := $root.Values.tls.existingSecret -}}
 {{- $size := include "clockwise.size" $root | fromYaml -}}
 {{- $isInit := eq (index . 1) "init" -}}
-{{- $grows := and $isInit ($root.Values.autoscale).enabled -}}
-{{- $servers := include "clockwise.servers" (list $root (ternary $size.first $size.kept $isInit)) -}}
+{{- $servers := include "clockwise.servers" (list $root (ternary $size.least $root.Values.servers $isInit)) -}}
 {{- $args := concat (list "init") (slice . 2) (list "--replicas" (toString (int $root.Values.copies)) "--server" $servers) -}}
-{{- $account := and $grows "autoscale" -}}
+{{- $account := "" -}}
 {{- if and $isInit (include "clockwise.isZoned" $root) -}}
 {{- $args = concat $args (list "--zones-from" (include "clockwise.domain" $root)) -}}
-{{- $account = or $account "init" -}}
+{{- $account = "init" -}}
 {{- end -}}
 {{- $users := ternary (include "clockwise.users" $root | fromYaml) dict $isInit -}}
 {{- range $user, $role := $users -}}
@@ -76,11 +75,6 @@ metadata:
 spec:
   {{- include "clockwise.pod" (list $root $account) | nindent 2 }}
   restartPolicy: Never
-  {{- if $grows }}
-  # Without `replicas`, a StatefulSet begins with one pod.
-  initContainers:
-    {{- include "clockwise.apiContainer" (list $root "grow" "--at-least" (toString (int $size.first))) | nindent 4 }}
-  {{- end }}
   containers:
     - name: {{ index . 1 }}
       {{- include "clockwise.container" $root | nindent 6 }}

@@ -1,48 +1,51 @@
-{{- if (.Values.autoscale).enabled }}
 {{- $name := include "clockwise.name" . }}
-{{- $size := include "clockwise.size" . | fromYaml }}
-{{- $extra := untilStep (int $size.first) (int $size.most) 1 }}
-{{- $scale := dict "apiGroups" (list "apps") "resources" (list "statefulsets/scale") "resourceNames" (list $name) "verbs" (list "get" "patch") }}
-{{- $rules := list $scale (dict "apiGroups" (list "") "resources" (list "events") "verbs" (list "create")) }}
+{{- $extra := printf "%s-extra" $name }}
+{{- if (.Values.autoscale).enabled }}
+{{- $pods := include "clockwise.extraPods" . | fromJsonArray }}
+{{- $claims := list }}
+{{- range $pods }}
+{{- $claims = append $claims (printf "data-%s" .) }}
+{{- end }}
+{{- $both := list
+  (include "clockwise.rule" (list "apps" "statefulsets" (list $name $extra) "get") | fromJson)
+  (include "clockwise.rule" (list "apps" "statefulsets/scale" (list $extra) "get" "patch") | fromJson) }}
+
+{{- $rules := concat $both (list
+  (include "clockwise.rule" (list "" "pods" $pods "get") | fromJson)
+  (include "clockwise.rule" (list "" "persistentvolumeclaims" $claims "get" "delete") | fromJson)
+  (dict "apiGroups" (list "") "resources" (list "events") "verbs" (list "create"))) }}
 {{- if include "clockwise.isZoned" . }}
 {{- $rules = append $rules (include "clockwise.zonesRule" . | fromYaml) }}
 {{- end }}
-{{- /* Only the pods above the minimum. A rule without names would cover the whole namespace. */}}
-{{- if $extra }}
-{{- $pods := list }}
-{{- $claims := list }}
-{{- range $extra }}
-{{- $pods = append $pods (printf "%s-%d" $name .) }}
-{{- $claims = append $claims (printf "data-%s-%d" $name .) }}
-{{- end }}
-{{- $rules = append $rules (dict "apiGroups" (list "") "resources" (list "pods") "resourceNames" $pods "verbs" (list "get")) }}
-{{- $rules = append $rules (dict "apiGroups" (list "") "resources" (list "persistentvolumeclaims") "resourceNames" $claims "verbs" (list "get" "delete")) }}
-{{- end }}
 {{- include "clockwise.account" (list . "autoscale" $rules dict) }}
 
-{{- if $size.leftOut }}
-{{- $hook := dict "helm.sh/hook" (ternary "pre-rollback" "pre-upgrade,pre-rollback" $size.wasLeftOut) "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
-{{- $read := dict "apiGroups" (list "apps") "resources" (list "statefulsets") "resourceNames" (list $name) "verbs" (list "get") }}
-{{- include "clockwise.account" (list . "take-over" (list $scale $read) (merge (dict "helm.sh/hook-weight" "1") $hook)) }}
+{{- $rules = concat $both (list
+  (include "clockwise.rule" (list "apps" "statefulsets" (list $extra) "create" "patch" "delete") | fromJson)
+  (include "clockwise.rule" (list "" "persistentvolumeclaims" $claims "get") | fromJson)) }}
+{{- include "clockwise.account" (list . "grow" $rules dict) }}
 ---
-# Runs before `replicas` leaves the manifest of the StatefulSet, which would otherwise reset it to one pod.
+# Makes the StatefulSet for the pods that the cluster adds, as a copy of the chart's. Those pods are upgraded after the chart's own.
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: {{ $name }}-take-over
-  {{- include "clockwise.metadata" (list . "take-over") | nindent 2 }}
-  annotations:
-    {{- merge (dict "helm.sh/hook-weight" "2") $hook | toYaml | nindent 4 }}
+  {{- /* As with the job `init`, a new name runs it again. */}}
+  {{- $source := include (print .Template.BasePath "/statefulset.yaml") . }}
+  name: {{ $name }}-grow-{{ printf "%d %d %s %s" .Release.Revision (int .Values.initRun) $source (toJson .Values.jobResources) | sha256sum | trunc 8 }}
+  {{- include "clockwise.metadata" (list . "grow") | nindent 2 }}
 spec:
-  backoffLimit: 0
-  activeDeadlineSeconds: 300
+  backoffLimit: 20
   template:
     metadata:
-      {{- include "clockwise.podMetadata" (list . "take-over") | nindent 6 }}
+      {{- include "clockwise.podMetadata" (list . "grow") | nindent 6 }}
     spec:
-      {{- include "clockwise.pod" (list . "take-over") | nindent 6 }}
+      {{- include "clockwise.pod" (list . "grow") | nindent 6 }}
       restartPolicy: Never
       containers:
-        {{- include "clockwise.apiContainer" (list . "take-over") | nindent 8 }}
+        {{- $least := int (include "clockwise.size" . | fromYaml).least }}
+        {{- include "clockwise.apiContainer" (list . "grow" "--at-least" (toString $least)) | nindent 8 }}
+{{- else }}
+{{- /* These pods would lose their service account, and get no further upgrades. */}}
+{{- with int (dig "spec" "replicas" 0 (lookup "apps/v1" "StatefulSet" .Release.Namespace $extra)) }}
+{{- fail (printf "automatic scaling has added %d pods: remove their members, and delete the StatefulSet %s and its claims, before you switch it off. `clockwise autoscale pause` keeps the size as it is" . $extra) }}
 {{- end }}
 {{- end }}

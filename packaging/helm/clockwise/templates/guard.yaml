@@ -6,13 +6,18 @@
 {{- if not (and (eq $hook "pre-upgrade") $.Release.IsUpgrade (include "clockwise.creates" $)) }}
 {{- $flags = append $flags "--no-create" }}
 {{- end }}
+{{- $name := include "clockwise.name" $ }}
+{{- $flags = concat $flags (list "--ends" (printf "%s-%d.%s:7001" $name (int $.Values.servers) (include "clockwise.domain" $))) }}
+{{- if ($.Values.autoscale).enabled }}
+{{- $flags = concat $flags (list "--keeps" (printf "%s-extra-" $name)) }}
+{{- end }}
 ---
 # Fails, and so stops Helm, if a member of the cluster would have no pod. With --all-up also if a member is down, and
 # with --no-create if the volumes are empty.
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: {{ include "clockwise.name" $ }}-{{ $component }}
+  name: {{ $name }}-{{ $component }}
   {{- include "clockwise.metadata" (list $ $component) | nindent 2 }}
   annotations:
     helm.sh/hook: {{ $hook }}

@@ -17,6 +17,6 @@ spec:
   backoffLimit: 20
   template:
     {{- $pod | nindent 4 }}
-{{- if and (include "clockwise.isZoned" .) (not (.Values.autoscale).enabled) }}
+{{- if include "clockwise.isZoned" . }}
 {{- include "clockwise.account" (list . "init" (list (include "clockwise.zonesRule" . | fromYaml)) dict) }}
 {{- end }}

@@ -4,14 +4,14 @@
 {{- $size := include "clockwise.size" . | fromYaml -}}
 {{- $scales := (.Values.autoscale).enabled -}}
 {{- /* With fewer than three copies no server is ever safe to stop. */ -}}
-{{- $wait := ternary (int .Values.safeStopSeconds) 0 (ge (min $size.first .Values.copies) 3) -}}
+{{- $wait := ternary (int .Values.safeStopSeconds) 0 (ge (min $size.least .Values.copies) 3) -}}
 {{- /* `--reuse-values` keeps the defaults of an older chart, which lack these values. */ -}}
 {{- $drain := ternary (int .Values.drainSeconds) 10 (hasKey .Values "drainSeconds") -}}
 {{- $dnsCache := ternary (int .Values.dnsCacheSeconds) 30 (hasKey .Values "dnsCacheSeconds") -}}
 {{- $settings := dict "dns-cache-ms" (printf "%ds" $dnsCache) "url-host" (printf "%s.%s.svc.%s" $name .Release.Namespace .Values.clusterDomain) -}}
 {{- if $scales -}}
-{{- $_ := merge $settings (dict "seeds" (include "clockwise.domain" .) "autoscale-statefulset" $name) -}}
-{{- $_ := merge $settings (dict "autoscale-min" $size.first "autoscale-max" (.Values.autoscale.max | default 6)) -}}
+{{- $_ := merge $settings (dict "seeds" (include "clockwise.domain" .) "autoscale-statefulset" (printf "%s-extra" $name)) -}}
+{{- $_ := merge $settings (dict "autoscale-min" $size.least "autoscale-max" $size.most) -}}
 {{- end -}}
 {{- range $flag, $value := .Values.settings -}}
 {{- $_ := set $settings $flag $value -}}
@@ -24,15 +24,10 @@ kind: StatefulSet
 metadata:
   name: {{ $name }}
   {{- include "clockwise.metadata" $server | nindent 2 }}
-  {{- if $size.leftOut }}
-  annotations:
-    clockwise/replicas-left-out: "true"
-  {{- end }}
 spec:
   serviceName: {{ $name }}-servers
-  {{- if not $size.leftOut }}
-  replicas: {{ int $size.replicas }}
-  {{- end }}
+  # Only the chart sets this. Automatic scaling has a StatefulSet of its own.
+  replicas: {{ int .Values.servers }}
   # No server is ready before `init`, and `init` needs all of them.
   podManagementPolicy: Parallel
   updateStrategy: { type: RollingUpdate }

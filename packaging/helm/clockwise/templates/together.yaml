@@ -1,13 +1,25 @@
 {{- $name := include "clockwise.name" . }}
 {{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
 {{- $protocol := dig "spec" "template" "metadata" "annotations" "clockwise/peer-protocol" "" $live }}
-{{- if or .Values.restartTogether (and $live (ne $protocol (include "clockwise.peerProtocol" .))) }}
+{{- $changes := and $live (ne $protocol (include "clockwise.peerProtocol" .)) }}
+{{- $servers := int .Values.servers }}
+{{- $replicas := int (dig "spec" "replicas" 0 $live) }}
+{{- /* The guard cannot ask such servers for their members. Up to 0.6, automatic scaling raised this number. */}}
+{{- if and $changes (gt $replicas $servers) }}
+{{- fail (printf "%s has %d pods, and this upgrade would leave %d: set servers=%d, and lower it afterwards" $name $replicas $servers $replicas) }}
+{{- end }}
+{{- $scales := (.Values.autoscale).enabled }}
+{{- /* Where the chart is only rendered, the job makes that check. It changes nothing while the protocol stays. */}}
+{{- if or .Values.restartTogether $changes (and $scales (not (include "clockwise.isLive" .))) }}
 {{- $pods := list }}
-{{- range until (int (max (include "clockwise.size" . | fromYaml).most (dig "spec" "replicas" 0 $live))) }}
+{{- if $scales }}
+{{- $pods = include "clockwise.extraPods" . | fromJsonArray }}
+{{- end }}
+{{- range until $servers }}
 {{- $pods = append $pods (printf "%s-%d" $name .) }}
 {{- end }}
-{{- $count := dict "apiGroups" (list "apps") "resources" (list "statefulsets/scale") "resourceNames" (list $name) "verbs" (list "get") }}
-{{- $patch := dict "apiGroups" (list "") "resources" (list "pods") "resourceNames" $pods "verbs" (list "get" "patch") }}
+{{- $count := include "clockwise.rule" (list "apps" "statefulsets" (list $name (printf "%s-extra" $name)) "get") | fromJson }}
+{{- $patch := include "clockwise.rule" (list "" "pods" $pods "get" "patch") | fromJson }}
 {{- $hook := dict "helm.sh/hook" "pre-upgrade" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
 {{- include "clockwise.account" (list . "together" (list $count $patch) (merge (dict "helm.sh/hook-weight" "3") $hook)) }}
 ---
@@ -30,5 +42,5 @@ spec:
       {{- include "clockwise.pod" (list . "together") | nindent 6 }}
       restartPolicy: Never
       containers:
-        {{- include "clockwise.apiContainer" (list . "restart-together" "--image" (include "clockwise.image" .)) | nindent 8 }}
+        {{- include "clockwise.apiContainer" (list . "restart-together" "--image" (include "clockwise.image" .) "--servers" (toString $servers)) | nindent 8 }}
 {{- end }}

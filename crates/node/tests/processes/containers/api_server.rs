@@ -90,7 +90,8 @@ impl ApiServer {
 
     /// Does the part of the controller of jobs.
     fn complete_job(&self) {
-        let job = self.kubectl(&["get", "jobs", "--output=name"], "").assert_ok();
+        let jobs = ["get", "jobs", "--selector=app.kubernetes.io/component=init", "--output=name"];
+        let job = self.kubectl(&jobs, "").assert_ok();
         let patch = r#"--patch={"status":{"succeeded":1}}"#;
         self.kubectl(&["patch", job.trim(), "--subresource=status", "--type=merge", patch], "").assert_ok();
     }
@@ -171,6 +172,7 @@ fn an_api_server_accepts_the_chart_and_its_upgrades() {
         "{first} {second}"
     );
     check_another_protocol(&api);
+    check_refusals(&api);
     check_later_revisions(&api);
 }
 
@@ -178,13 +180,26 @@ fn an_api_server_accepts_the_chart_and_its_upgrades() {
 fn check_another_protocol(api: &ApiServer) {
     let has_hook = || {
         let words = ["upgrade", "--dry-run=server", RELEASE];
-        helm(api.home(), &words, &json!({ "initRun": 1 })).assert_ok().contains("restart-together")
+        helm(api.home(), &words, &json!({ "servers": 5 })).assert_ok().contains("restart-together")
     };
     assert!(!has_hook());
     let patch =
         r#"--patch={"spec":{"template":{"metadata":{"annotations":{"clockwise/peer-protocol":null}}}}}"#;
     api.kubectl(&["patch", "statefulset/shop-clockwise", "--type=merge", patch], "").assert_ok();
     assert!(has_hook());
+}
+
+/// Even without hooks, no upgrade ends pods that the guard could not ask about, or abandons those of automatic scaling. Begins with
+/// five pods of another peer protocol.
+fn check_refusals(api: &ApiServer) {
+    let upgrade = |values| helm(api.home(), &["upgrade", "--no-hooks", "--dry-run=server", RELEASE], &values);
+    upgrade(json!({ "autoscale": { "enabled": true } })).assert_err(1, "set servers=5");
+    let mut extra = api.kubectl(&["get", "statefulset/shop-clockwise", "--output=json"], "").json();
+    extra["metadata"] = json!({ "name": "shop-clockwise-extra" });
+    api.kubectl(&["create", "--filename=-"], &extra.to_string()).assert_ok();
+    upgrade(json!({ "servers": 5, "autoscale": { "enabled": true } })).assert_ok();
+    upgrade(json!({ "servers": 5 })).assert_err(1, "automatic scaling has added 5 pods");
+    api.kubectl(&["delete", "statefulset/shop-clockwise-extra"], "").assert_ok();
 }
 
 /// Begins with a release whose jobs have never run.
@@ -196,7 +211,7 @@ fn check_later_revisions(api: &ApiServer) {
     let password = api.password_of("app");
     assert!(api.may_create(), "an upgrade repairs the installation");
     api.complete_job();
-    helm(api.home(), &["upgrade", "--no-hooks", RELEASE], &json!({ "initRun": 1 })).assert_ok();
+    helm(api.home(), &["upgrade", "--no-hooks", RELEASE], &json!({ "servers": 5 })).assert_ok();
     assert!(!api.may_create(), "the cluster has existed");
 
     uninstall();

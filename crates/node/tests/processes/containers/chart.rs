@@ -1,6 +1,6 @@
 //! Renders the Helm chart, and checks what needs no cluster.
 
-use super::{packaged, run, text, texts, tool};
+use super::{list, packaged, run, text, texts, tool};
 use crate::harness::{Finished, has_tools};
 use clockwise_wire::peer::PEER_VERSION;
 use serde_json::{Value, json};
@@ -105,6 +105,7 @@ fn the_chart_passes_lint_and_refuses_bad_values() {
         (json!({ "replicas": 5 }), "replicas"),
         (json!({ "servers": 0 }), "servers"),
         (json!({ "autoscale": { "enabled": true, "min": 7 } }), "more than autoscale.max"),
+        (json!({ "servers": 7, "autoscale": { "enabled": true } }), "more than autoscale.max"),
         (json!({ "settings": { "password": "visible" } }), "password"),
         (json!({ "tls": { "authClients": "yes" } }), "set tls.existingSecret"),
         (json!({ "backup": { "enabled": true } }), "set backup.to or backup.existingClaim"),
@@ -203,23 +204,45 @@ fn the_values_reach_the_hooks_and_jobs() {
 
 #[test]
 #[ignore = "long: needs helm and kubectl"]
-fn automatic_scaling_gets_rights_only_to_the_pods_above_its_minimum() {
+fn automatic_scaling_can_change_nothing_that_the_chart_owns() {
     if !has_tools("the rights of the chart", &["helm", "kubectl"]) {
         return;
     }
     let home = tempfile::tempdir().unwrap();
-    let rights = |max: u32| {
-        let chart = Manifests::render(home.path(), &json!({ "autoscale": { "enabled": true, "max": max } }));
-        assert!(chart.get("StatefulSet", "server")["spec"]["replicas"].is_null());
-        let rules = chart.get("Role", "autoscale")["rules"].as_array().unwrap().iter();
-        Vec::from_iter(rules.map(|rule| {
-            ["verbs", "resources", "resourceNames"].map(|it| texts(&rule[it]).join(",")).join(" ")
+    let values = json!({ "servers": 4, "autoscale": { "enabled": true, "min": 5, "max": 9 } });
+    let chart = Manifests::render(home.path(), &values);
+    assert_eq!(chart.get("StatefulSet", "server")["spec"]["replicas"], 4);
+    assert_eq!(chart.0.iter().filter(|object| object["kind"] == "StatefulSet").count(), 1);
+    let changes = |account| {
+        let rules = list(&chart.get("Role", account)["rules"]).iter();
+        let changing =
+            rules.filter(|rule| texts(&rule["verbs"]).iter().any(|it| it != "get" && it != "list"));
+        Vec::from_iter(changing.map(|rule| {
+            let names = texts(&rule["resourceNames"]);
+            assert!(names.iter().all(|name| name.contains("shop-clockwise-extra")), "{rule}");
+            format!("{} {}", text(&rule["resources"][0]), names.len())
         }))
     };
-    let always = ["get,patch statefulsets/scale shop-clockwise", "create events "];
-    assert_eq!(rights(3), always);
-    let of_pods = ["get pods shop-clockwise-3", "get,delete persistentvolumeclaims data-shop-clockwise-3"];
-    assert_eq!(rights(4), [&always[..], &["list endpointslices "], &of_pods].concat());
+    assert_eq!(changes("autoscale"), ["statefulsets/scale 1", "persistentvolumeclaims 64", "events 0"]);
+    assert_eq!(changes("grow"), ["statefulsets/scale 1", "statefulsets 1"]);
+    let args =
+        |job| texts(&chart.get("Job", job)["spec"]["template"]["spec"]["containers"][0]["args"]).join(" ");
+    assert_eq!(args("grow"), "kubernetes grow --at-least 5 --statefulset shop-clockwise");
+    assert!(args("init").contains(",shop-clockwise-extra-0.") && !args("init").contains("extra-1"));
+    assert!(
+        args("guard").contains("--ends shop-clockwise-4.")
+            && args("guard").contains("--keeps shop-clockwise-extra- ")
+    );
+    assert!(
+        args("together").contains("--servers 4"),
+        "a tool that only renders may be upgrading a grown release of 0.6"
+    );
+
+    // Tools that only render the chart run a job again if its name changes.
+    let mut changed = values.clone();
+    changed["settings"] = json!({ "memory": "100MiB" });
+    let name = |chart: &Manifests| chart.get("Job", "grow")["metadata"]["name"].clone();
+    assert_ne!(name(&chart), name(&Manifests::render(home.path(), &changed)));
 }
 
 #[test]
@@ -229,11 +252,11 @@ fn zones_are_read_wherever_servers_outnumber_copies() {
         return;
     }
     let home = tempfile::tempdir().unwrap();
-    for (values, account, readers) in [
-        (json!({}), None, [false, false]),
-        (json!({ "servers": 4, "settings": { "rack": "mine" } }), None, [false, false]),
-        (json!({ "servers": 4 }), Some("init"), [true, false]),
-        (json!({ "autoscale": { "enabled": true } }), Some("autoscale"), [true, true]),
+    for (values, accounts) in [
+        (json!({}), [None, None]),
+        (json!({ "servers": 4, "settings": { "rack": "mine" } }), [None, None]),
+        (json!({ "servers": 4 }), [Some("init"), None]),
+        (json!({ "autoscale": { "enabled": true } }), [Some("init"), Some("autoscale")]),
     ] {
         let chart = Manifests::render(home.path(), &values);
         let pods = [chart.get("Job", "init"), chart.get("StatefulSet", "server")]
@@ -241,16 +264,15 @@ fn zones_are_read_wherever_servers_outnumber_copies() {
         let flag = "--zones-from shop-clockwise-servers.data.svc.cluster.local";
         assert_eq!(
             pods.map(|pod| texts(&pod["containers"][0]["args"]).join(" ").contains(flag)),
-            readers,
+            accounts.map(|it| it.is_some()),
             "{values}"
         );
-        let name = json!(account.map(|it| format!("shop-clockwise-{it}")));
-        let accounts = readers.map(|reads| if reads { &name } else { &Value::Null });
-        assert_eq!(pods.map(|pod| &pod["serviceAccountName"]), accounts, "{values}");
-        match account {
-            Some(account) => assert!(chart.get("Role", account).to_string().contains("endpointslices")),
-            None => assert!(chart.0.iter().all(|object| object["kind"] != "Role"), "{values}"),
+        let names = accounts.map(|account| json!(account.map(|it| format!("shop-clockwise-{it}"))));
+        assert_eq!(pods.map(|pod| pod["serviceAccountName"].clone()), names, "{values}");
+        for account in accounts.into_iter().flatten() {
+            assert!(chart.get("Role", account).to_string().contains("endpointslices"));
         }
+        assert_eq!(chart.0.iter().any(|object| object["kind"] == "Role"), accounts[0].is_some(), "{values}");
     }
 }
 
@@ -268,7 +290,7 @@ fn the_restart_of_all_pods_follows_the_guard_and_has_rights_only_to_them() {
     let image = text(&pod["spec"]["containers"][0]["image"]);
     assert_eq!(
         texts(&job["spec"]["template"]["spec"]["containers"][0]["args"]).join(" "),
-        format!("kubernetes restart-together --image {image} --statefulset shop-clockwise")
+        format!("kubernetes restart-together --image {image} --servers 3 --statefulset shop-clockwise")
     );
     assert_eq!(
         role["rules"][1]["resourceNames"],
