@@ -56,10 +56,7 @@ pub fn run(
 pub fn check(text: &[u8]) -> Result<(), String> {
     #[cfg(feature = "lua")]
     {
-        let text = bytes::Bytes::copy_from_slice(text);
-        lua::with(&text.clone(), &clockwise_core::changes::change::NoKeys, move |interpreter, _| {
-            interpreter.check(&text)
-        })
+        lua::check(bytes::Bytes::copy_from_slice(text))
     }
     #[cfg(not(feature = "lua"))]
     Err(format!("ERR this server is built without scripts, so it keeps none of {} bytes", text.len()))

@@ -1,6 +1,7 @@
 //! All limits of this crate, with the relations that must hold between them.
 
 use clockwise_commands::limits::ChangeLimits;
+use clockwise_core::limits::UNRESPONSIVE_MS;
 use clockwise_wire::limits::REPLY_ELEMENTS;
 
 const KIB: usize = 1024;
@@ -17,6 +18,9 @@ pub(crate) const KEY_TIME_US: u64 = 10;
 pub(crate) const KEYS_TIME_MS: u64 = 2_000;
 /// So many microseconds of each script count like a command, so that a transaction can have many short scripts.
 pub(crate) const START_TIME_US: u64 = 100;
+/// Scripts that need more milliseconds than this for themselves, their commands or their keys make their read-modify-write a large change.
+/// The shard is silent meanwhile, and its peers must not take that for a failure.
+pub(crate) const SHORT_TIME_MS: u64 = 50;
 /// If earlier scripts leave one less than this many milliseconds, and that is not enough, their transaction is divided.
 pub(crate) const LEAST_TIME_MS: u64 = 200;
 /// Replaces `TIME_MS` after a script has run out of time in the same step of the shard.
@@ -73,6 +77,7 @@ pub(crate) const LEFT_OBJECT_BYTES: usize = 512 * KIB;
 /// An interpreter that holds more than this after a collection is replaced, in bytes.
 pub(crate) const KEPT_BYTES: usize = 8 * MIB;
 
+const _: () = assert!(3 * SHORT_TIME_MS < UNRESPONSIVE_MS.0);
 const _: () = assert!(STRING_BYTES < MEMORY_BYTES && KEPT_BYTES + LEFT_BYTES < MEMORY_BYTES / 2);
 /// A script that makes a longer string, or grows a table by more bytes, runs on a worker thread, where each key costs two
 /// switches of threads. Below this, an array has 65,536 elements, and a table that grows has 16,384 keys that might collide.

@@ -299,6 +299,7 @@ impl Executor<'_> {
         } else {
             usize::MAX
         };
+        self.slot.is_round.set(fitting_bytes < usize::MAX);
         // Reads need not be taken back, so they answer as far as they have come.
         let may_end_early = fitting_bytes < usize::MAX && changes[1..].iter().all(only_reads);
         let (mut results, mut result_bytes) = (Vec::with_capacity(changes.len()), 0);
@@ -308,6 +309,10 @@ impl Executor<'_> {
             }
             let result = match self.change(key, change) {
                 Err(Abort::Siblings) => error(HAS_SIBLINGS).into(),
+                // The script needs much time, which it gets by itself.
+                Err(Abort::Exceeds(Exceeded::ScriptMs(_))) if self.slot.is_round.get() => {
+                    return Err(Abort::ResultsFit(results.len()));
+                }
                 result => result?,
             };
             result_bytes += ENCODING_BYTES + result.value_bytes();

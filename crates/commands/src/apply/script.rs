@@ -52,6 +52,7 @@ impl ScriptState {
             database,
             declares_keys: script.keys > 0,
             is_in_transaction: false,
+            is_in_round: false,
             counts_receivers: database.namespace().is_some(),
             may_use_keys: true,
             calls: 0,
@@ -72,6 +73,7 @@ impl ScriptState {
             own: ParkedDraft::new(own),
             others: slot.branch(),
             is_in_transaction: slot.keeps_trees.get(),
+            is_in_round: slot.is_round.get(),
             ..ScriptState::without_slot(script, slot.conditions())
         }
     }
@@ -104,9 +106,14 @@ impl ScriptState {
         super::messages::count(message, self.database.namespace(), view).map_err(ScriptEnd::Fault)
     }
 
-    /// Whether the script may share its time with its neighbours in a pipeline. If the time runs out, none of them is applied.
-    pub fn may_share_round(&self) -> bool {
+    /// Whether the script is in a transaction of a namespace. If its time runs out, nothing of the transaction is applied.
+    pub fn fails_with_transaction(&self) -> bool {
         self.is_in_transaction && self.database.namespace().is_some()
+    }
+
+    /// Whether the script shares its change with its neighbours in a pipeline.
+    pub fn is_in_round(&self) -> bool {
+        self.is_in_round
     }
 
     /// How many keys and pages the script has used.

@@ -47,6 +47,7 @@ pub struct ScriptState {
     pub(super) database: Database,
     pub(super) declares_keys: bool,
     pub(super) is_in_transaction: bool,
+    pub(super) is_in_round: bool,
     pub(super) counts_receivers: bool,
     /// The script may use keys other than its anchor.
     pub(super) may_use_keys: bool,

@@ -62,6 +62,17 @@ pub(super) struct TimeLeft {
     pub(super) keys: Duration,
 }
 
+impl TimeLeft {
+    /// Combines each part with that of `other`.
+    pub(super) fn zip(self, other: TimeLeft, combine: fn(Duration, Duration) -> Duration) -> TimeLeft {
+        TimeLeft {
+            own: combine(self.own, other.own),
+            commands: combine(self.commands, other.commands),
+            keys: combine(self.keys, other.keys),
+        }
+    }
+}
+
 /// The limits of the running script on time and memory, and which of them it has exceeded.
 #[derive(Default)]
 pub(super) struct Budget {

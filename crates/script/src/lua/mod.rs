@@ -46,7 +46,8 @@ use crate::{
     digest,
     limits::{
         COMMAND_TIME_MS, COMPILED, COMPILED_BYTES, ELEMENT_BYTES, ERROR_CHARS, KEPT_BYTES, KEYS_TIME_MS,
-        LATE_TIME_MS, LEAST_TIME_MS, LEFT_BYTES, LEFT_OBJECT_BYTES, MEMORY_BYTES, START_TIME_US, TIME_MS,
+        LATE_TIME_MS, LEAST_TIME_MS, LEFT_BYTES, LEFT_OBJECT_BYTES, MEMORY_BYTES, SHORT_TIME_MS,
+        START_TIME_US, TIME_MS,
     },
 };
 use budget::{Budget, Excess, TimeLeft, thread_cpu_time};
@@ -55,7 +56,7 @@ use call::Running;
 use clockwise_commands::{
     ChangeResult, Exceeded, Fault, Script, ScriptEnd, ScriptState, limits::ChangeLimits,
 };
-use clockwise_core::changes::change::View;
+use clockwise_core::changes::change::{NoKeys, View};
 use clockwise_policy::User;
 use header::Header;
 use mlua::{
@@ -67,7 +68,7 @@ use std::{
     cell::{Cell, RefCell},
     collections::BTreeMap,
     rc::Rc,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 /// The name of a script in error messages.
@@ -76,10 +77,17 @@ const NAME: &str = "user_script";
 /// A result whose error is the answer to the client.
 type Answered<T> = std::result::Result<T, String>;
 
+/// What a script has answered and done.
+type Ran = std::result::Result<(ChangeResult, ScriptState), ScriptEnd>;
+
 thread_local! {
     static INTERPRETER: RefCell<Option<Interpreter>> = const { RefCell::new(None) };
     /// The remaining CPU time for the scripts of this read-modify-write.
     static LEFT: Cell<TimeLeft> = Cell::default();
+    /// The part of the full time that these scripts get only as a large change. `None` once they are one, or have used it.
+    static WITHHELD: Cell<Option<TimeLeft>> = const { Cell::new(None) };
+    /// The last script that has needed that part. For a second it asks for it at once. Not for longer: another server may run it then.
+    static LONG: RefCell<Option<(Bytes, Instant)>> = const { RefCell::new(None) };
     /// Whether these scripts have got their full time, and none has failed for lack of it.
     static IS_IN_TIME: Cell<bool> = const { Cell::new(false) };
     /// The current step of the thread, and whether a script has run out of time in that step.
@@ -96,6 +104,7 @@ pub(crate) fn begin_in(step: u64) {
         true => {
             LEFT.set(TimeLeft { own: Duration::from_millis(LATE_TIME_MS), ..TimeLeft::default() });
             IS_IN_TIME.set(false);
+            WITHHELD.set(None);
         }
         false => STEP.set((step, false)),
     }
@@ -104,23 +113,19 @@ pub(crate) fn begin_in(step: u64) {
 /// Resets the budgets of time and log lines, for the scripts of the next read-modify-write.
 pub(crate) fn begin() {
     IS_IN_TIME.set(true);
-    LEFT.set(TimeLeft {
-        own: Duration::from_millis(TIME_MS),
-        commands: Duration::from_millis(COMMAND_TIME_MS),
-        keys: Duration::from_millis(KEYS_TIME_MS),
-    });
+    let beyond = |less_ms: u64| {
+        let part = |ms: u64| Duration::from_millis(ms - less_ms);
+        TimeLeft { own: part(TIME_MS), commands: part(COMMAND_TIME_MS), keys: part(KEYS_TIME_MS) }
+    };
+    LEFT.set(beyond(0));
+    WITHHELD.set(Some(beyond(SHORT_TIME_MS)));
     log::begin();
 }
 
 /// See [`crate::run`].
-pub(crate) fn run(
-    script: &Script,
-    state: &ScriptState,
-    view: &dyn View,
-) -> std::result::Result<(ChangeResult, ScriptState), ScriptEnd> {
-    let (own, start, before, step) = (script.clone(), state.clone(), LEFT.get().own, STEP.get());
-    let result =
-        with(&script.text, view, move |interpreter, view| interpreter.run(&own, start.clone(), view));
+pub(crate) fn run(script: &Script, state: &ScriptState, view: &dyn View) -> Ran {
+    let (before, step) = (LEFT.get().own, STEP.get());
+    let result = run_short_or_long(script, state, view)?;
     let left = LEFT.get();
     if result.is_ok() || !left.own.is_zero() {
         let refund =
@@ -130,14 +135,66 @@ pub(crate) fn run(
         // No script is to blame, so the pieces get their full time.
         STEP.set(step);
         return Err(ScriptEnd::Exceeds(Exceeded::ScriptMs(TIME_MS)));
-    } else if state.may_share_round() {
+    } else if state.fails_with_transaction() {
         return Err(ScriptEnd::Exceeds(Exceeded::ScriptMs(TIME_MS)));
     }
     result.unwrap_or_else(|error| Err(ScriptEnd::Error(error)))
 }
 
+/// See [`crate::check`].
+pub(crate) fn check(text: Bytes) -> Answered<()> {
+    with(&text.clone(), &NoKeys, TimeLeft::default(), move |interpreter, _| interpreter.check(&text))
+}
+
+/// Runs a script within a short time. If that is not enough, the script runs again with the full time, as a large change (rule R58).
+fn run_short_or_long(
+    script: &Script,
+    state: &ScriptState,
+    view: &dyn View,
+) -> std::result::Result<Answered<Ran>, ScriptEnd> {
+    let run = |withheld| {
+        let (own, start) = (script.clone(), state.clone());
+        with(&script.text, view, withheld, move |interpreter, view| {
+            interpreter.run(&own, start.clone(), view)
+        })
+    };
+    let Some(withheld) = WITHHELD.get() else { return Ok(run(TimeLeft::default())) };
+    let (full, step) = (LEFT.get(), STEP.get());
+    let was_long = LONG.with_borrow(|long| {
+        long.as_ref().is_some_and(|(text, at)| *text == script.text && at.elapsed().as_secs() == 0)
+    });
+    if !was_long {
+        LEFT.set(full.zip(withheld, Duration::saturating_sub));
+        let (result, left) = (run(withheld), LEFT.get());
+        if WITHHELD.get().is_none() {
+            return Ok(result);
+        }
+        if !left.own.is_zero() {
+            LEFT.set(left.zip(withheld, Duration::saturating_add));
+            return Ok(result);
+        }
+        LEFT.set(full);
+        STEP.set(step);
+        // Earlier scripts may have left it too little.
+        if full.own > withheld.own + Duration::from_millis(SHORT_TIME_MS / 2) {
+            LONG.set(Some((Bytes::copy_from_slice(&script.text), Instant::now())));
+        }
+    }
+    if state.is_in_round() {
+        return Err(ScriptEnd::Exceeds(Exceeded::ScriptMs(TIME_MS)));
+    }
+    view.begin_long_run().map_err(|_| ScriptEnd::Fault(Fault::Unavailable))?;
+    WITHHELD.set(None);
+    let (began, result) = (thread_cpu_time(), run(TimeLeft::default()));
+    let is_long =
+        LEFT.get().own.is_zero() || thread_cpu_time() >= began + Duration::from_millis(SHORT_TIME_MS);
+    LONG.set(is_long.then(|| (Bytes::copy_from_slice(&script.text), Instant::now())));
+    Ok(result)
+}
+
 /// Runs `act` for the script `text` within the limits: on this thread, or on its worker if the script has large objects.
-pub(crate) fn with<T, A>(text: &Bytes, view: &dyn View, act: A) -> Answered<T>
+/// A worker that cannot be stopped gets the `withheld` time too, so that it is abandoned only once.
+fn with<T, A>(text: &Bytes, view: &dyn View, withheld: TimeLeft, act: A) -> Answered<T>
 where
     T: Send + 'static,
     A: Fn(&mut Interpreter, &dyn View) -> Answered<T> + Send + 'static,
@@ -156,8 +213,13 @@ where
                 log::begin();
                 attempt(text_bytes, left, true, |interpreter| act(interpreter, view))
             };
-            let done = WORKERS.with_borrow_mut(|workers| workers.run(left, view, job));
-            done.unwrap_or((Err(Excess::Time), TimeLeft::default()))
+            let done = WORKERS.with_borrow_mut(|workers| {
+                workers.run(left.zip(withheld, Duration::saturating_add), view, job)
+            });
+            done.unwrap_or_else(|| {
+                WITHHELD.set(None);
+                (Err(Excess::Time), TimeLeft::default())
+            })
         }
         Some(done) => done,
     };

@@ -7,11 +7,11 @@ use clockwise_commands::{
     limits::ChangeLimits,
 };
 use clockwise_core::{
-    changes::change::{Changed, Conditions, Effect, Entry, NoKeys, Target, View},
+    changes::change::{Changed, Conditions, Effect, Entry, NoKeys, Target, Unavailable, View},
     records::key::{self, Database},
 };
 use clockwise_wire::resp::{Args, Reply};
-use std::collections::BTreeMap;
+use std::{cell::Cell, collections::BTreeMap};
 
 fn script(text: &str, keys: &[&str], database: Database) -> Script {
     let count = keys.len().to_string();
@@ -180,4 +180,47 @@ fn a_call_that_fills_the_stack_gets_an_error_that_names_the_limit() {
     };
     assert_eq!(eval(&push(7_996), &["{t}a"], &values()).0, Reply::Integer(7_996));
     assert!(format!("{:?}", eval(&push(7_997), &["{t}a"], &values()).0).contains("at most 7998 arguments"));
+}
+
+/// Counts how often a change asks for the time of a large one, and how often its script begins.
+#[derive(Default)]
+struct Turns {
+    is_large: bool,
+    asked: Cell<usize>,
+    runs: Cell<usize>,
+}
+
+impl View for Turns {
+    fn get(&self, _: &Bytes) -> Result<Option<Entry>, Unavailable> {
+        self.runs.update(|runs| runs + 1);
+        Ok(None)
+    }
+
+    fn begin_long_run(&self) -> Result<(), Unavailable> {
+        self.asked.update(|asked| asked + 1);
+        if self.is_large { Ok(()) } else { Err(Unavailable) }
+    }
+}
+
+#[test]
+fn a_long_script_gets_its_full_time_once_and_only_as_a_large_change() {
+    let eval = |text| Change::Eval(script(text, &["{t}a"], Database::ZERO));
+    let (endless, quick) = (eval("redis.call('get', '{t}b') while true do end"), eval("return 1"));
+    let run = |change: &Change, is_large| {
+        let turns = Turns { is_large, ..Turns::default() };
+        (changed(&"{t}a".into(), change, &turns).0, turns.asked.get(), turns.runs.get())
+    };
+    assert_eq!(run(&quick, false), (Reply::Integer(1), 0, 0));
+    let round = [Change::IfResultsFit { bytes: 1_000 }, quick.clone(), endless.clone(), quick];
+    assert_eq!(
+        run(&Change::Transaction(round.into()), false),
+        (Reply::Integer(1), 0, 1),
+        "the round ends before it"
+    );
+    assert_eq!(run(&endless, false), (Reply::Error(Fault::Unavailable.text().into()), 1, 0));
+    let (reply, asked, runs) = run(&endless, true);
+    assert!(
+        matches!(reply, Reply::Error(text) if text.starts_with(b"ERR the script took longer than 400 ms"))
+    );
+    assert_eq!((asked, runs), (1, 1));
 }
