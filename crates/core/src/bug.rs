@@ -95,6 +95,12 @@ bugs! {
     SalvageSkipped,
     /// R8: deleted records are collected by the server's own clock instead of the GC watermark.
     CollectEarly,
+    /// R140: expired values are freed by the server's own time, although no other clock vouches for it.
+    FreedByOwnClock,
+    /// R140: an owner frees causal values too.
+    SiblingFreed,
+    /// R140: a value that was freed before the clocks went back gets no tombstone.
+    FreedValueNotDecided,
     /// R7: a GC round ends when all owners except one have confirmed.
     RoundWithoutAll,
     /// R6: the floor that a stand-in reports ignores the hints that it holds.

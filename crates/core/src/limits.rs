@@ -115,6 +115,8 @@ pub const MAP_ROWS: usize = 2_000;
 pub const NAME_BYTES: usize = 255;
 /// Clocks that are at most this far apart agree, in milliseconds. A timestamp that is further ahead is not adopted.
 pub const CLOCK_SKEW_MS: u64 = 500;
+/// A time that is further ahead of the wall clock stems from clocks that have since been set back, in milliseconds.
+pub const CLOCK_AHEAD_MS: u64 = 30_000;
 /// A value that expires within so many milliseconds may do so before the reply to a read is written.
 pub const EXPIRY_WINDOW_MS: u64 = 2 * CLOCK_SKEW_MS + DEFAULT_TIMEOUT_MS;
 /// Clocks are compared this often, in milliseconds.
@@ -165,8 +167,6 @@ pub const EXCHANGE_GROUP: usize = 128;
 pub const EXCHANGE_WINDOW: Knob = knob!(EXCHANGE_WINDOW, 8, 1..=2);
 /// Most slots that an exchange with another data centre compares concurrently, to hide the round trips.
 pub const EXCHANGE_FAR_WINDOW: Knob = knob!(EXCHANGE_FAR_WINDOW, 128, 32..=48);
-/// Lists of keys and of records that a shard prepares for other servers' exchanges at a time.
-pub const EXCHANGE_SERVED: Knob = knob!(EXCHANGE_SERVED, 32, 1..=4);
 /// Most sums of a slot, or names of sums, in one message. With more, all keys are compared.
 pub const EXCHANGE_SUMS: Knob = knob!(EXCHANGE_SUMS, 2_000, 1..=8);
 /// The sums of a slot with more than a page of keys are compared this often before keys are listed. Only sums that
@@ -186,26 +186,30 @@ pub const EXCHANGE_QUIET: u64 = 4;
 pub const EXCHANGE_CHANGES_A_MS: u64 = 32;
 /// The longest pause, in milliseconds.
 pub const EXCHANGE_BUSY_PAUSE_MS: u64 = 4_000;
-/// An exchange without progress is given up after this, in milliseconds.
-pub const EXCHANGE_TIMEOUT_MS: u64 = 5_000;
-/// A step of an exchange waits for the scheduler at most this long, in milliseconds, so that other transfers do not starve the exchange.
-pub const EXCHANGE_WAIT_MS: u64 = 1_500;
-/// A slot whose sums are not known is compared key by key with each other owner, at most this often, in milliseconds.
-pub const EXCHANGE_FULL_SCAN_MS: u64 = 60_000;
+/// A question of repair waits at least this long for its answer, in milliseconds. On a slow link it waits longer.
+pub const ANSWER_PATIENCE_MS: u64 = 5_000;
+/// A long record or hint is waited for as if its link had this rate, in bytes per millisecond.
+pub const SLOWEST_LINK_RATE: u64 = 16;
+/// Most bytes of pages that a shard has requested, and most that it reads for others, at a time.
+pub const PULL_WINDOW_BYTES: Knob = knob!(PULL_WINDOW_BYTES, 2 * 1024 * 1024, 32_768..=65_536);
+/// Most questions of other owners that wait in a shard.
+pub const PULLS_QUEUED: Knob = knob!(PULLS_QUEUED, 4_096, 24..=32);
+/// Pages that a shard prepares for other owners at a time.
+pub const PULLS_SERVED: Knob = knob!(PULLS_SERVED, 32, 4..=8);
+/// What an answer is charged beside its content, in bytes.
+pub const PULL_PAGE_BYTES: usize = 256;
+/// What a listed key is charged, in bytes: both owners read its record.
+pub const LISTED_KEY_BYTES: usize = 256;
 /// Slots that a shard salvages or rebuilds at a time. A simulated server has all 16,384 too, so only the next window gets tiny.
 pub const REBUILD_WINDOW: Knob = knob!(REBUILD_WINDOW, 64, 32..=48);
 /// [`REBUILD_WINDOW`] while the shard is busy.
 pub const REBUILD_WINDOW_BUSY: Knob = knob!(REBUILD_WINDOW_BUSY, 8, 1..=2);
-/// Most requests for pages that a shard has queued or in progress.
-pub const REBUILD_SERVED: Knob = knob!(REBUILD_SERVED, 128, 24..=32);
 /// Most concurrent fetches, and most concurrent comparisons, of a shard that catches up.
-pub const CATCH_UP_FETCHES: Knob = knob!(CATCH_UP_FETCHES, 64, 1..=4);
+pub const CATCH_UP_FETCHES: Knob = knob!(CATCH_UP_FETCHES, 16, 1..=4);
 /// A shard that has copied so many keys fetches the writes of that time with a resync before it catches up.
 pub const CATCH_UP_RESYNC_KEYS: Knob<u64> = knob!(CATCH_UP_RESYNC_KEYS, 10_000, 1..=4);
 /// While a new owner copies a slot with so many keys, neither GC nor anti-entropy compares that copy.
 pub const UNCOMPARED_COPY_KEYS: Knob<u64> = knob!(UNCOMPARED_COPY_KEYS, 64, 1..=4);
-/// Catch-up repeats an unanswered request after this long, in milliseconds.
-pub const CATCH_UP_TIMEOUT_MS: u64 = 2_000;
 /// Catch-up repeats a failed request after this long, in milliseconds.
 pub const CATCH_UP_REST_MS: u64 = 200;
 /// Catch-up waits this long for an old owner that loses a slot and is out of reach but not down, in milliseconds.
@@ -216,21 +220,17 @@ pub const CATCH_UP_CHECK_MS: u64 = 50;
 pub const LOST_SLOTS_A_TICK: Knob = knob!(LOST_SLOTS_A_TICK, 64, 4..=16);
 /// Records in one page for an owner that rebuilds a slot.
 pub const REBUILD_RECORDS: Knob = knob!(REBUILD_RECORDS, 1_024, 1..=4);
-/// The same for a source that is incomplete itself, and the most keys in a page of a buffer.
+/// The most keys in a page of a buffer.
 pub const REBUILD_FEW_RECORDS: usize = 256;
 /// Most lookups of rebuilds, exchanges, deliveries and GC that wait for the disk in a shard.
 /// A page is requested again if one of its lookups is refused.
 pub const BACKGROUND_LOOKUPS: Knob =
     knob!(BACKGROUND_LOOKUPS, REBUILD_WINDOW.real * REBUILD_FEW_RECORDS, 4..=32);
-/// What a page is charged beside its records, in bytes.
-pub const REBUILD_PAGE_BYTES: usize = 256;
-/// Most bytes of pages that a shard has requested, and most that it reads for others, at a time.
-pub const REBUILD_PENDING_BYTES: Knob = knob!(REBUILD_PENDING_BYTES, 2 * 1024 * 1024, 32_768..=65_536);
 /// A rebuild that cannot continue at the moment is tried again after this, in milliseconds.
 pub const REBUILD_REST_MS: u64 = 200;
 /// When no owner of a slot has a complete copy, the other owners are polled this often, in milliseconds.
 pub const REBUILD_AGAIN_MS: u64 = 5_000;
-/// A rebuild repeats an unanswered request after this, in milliseconds.
+/// A rebuild repeats an unanswered offer or local read after this, in milliseconds.
 pub const REBUILD_TIMEOUT_MS: u64 = 5_000;
 /// Once one owner has settled the salvaged writes, salvage waits this long for the others that can be reached, in
 /// milliseconds.
@@ -255,10 +255,6 @@ pub const ROUND_SILENCE_MS: u64 = 60_000;
 pub const ROUND_STEPS: Knob = knob!(ROUND_STEPS, 256, 1..=4);
 /// Slots that a shard fetches for GC rounds at a time, as coordinator or as another owner.
 pub const ROUND_FETCHES: Knob = knob!(ROUND_FETCHES, 8, 1..=2);
-/// A fetch of a GC round without progress has failed after this, in milliseconds.
-pub const ROUND_FETCH_MS: u64 = 5_000;
-/// Most fetches of other owners for which this server tracks whether a repair changes the slot. Further fetches get all keys of the slot.
-pub const ROUND_WATCHED: Knob = knob!(ROUND_WATCHED, 128, 1..=2);
 /// Slots that GC checks for garbage per tick.
 pub const GC_TICK_SLOTS: usize = 256;
 /// Least pause between two sweeps of a slot, in milliseconds.
@@ -523,10 +519,9 @@ const _: () = assert!(
     LIST_BYTES.real >= 16 * STORED_KEY_BYTES && LISTS.real + LIST_READS.real * LISTS.real <= OPERATIONS
 );
 const _: () = assert!(UNANSWERED_BYTES.real / (TRANSFER_LEAST_RATE as usize) < DELIVERY_TIMEOUT_MS as usize);
-const _: () = assert!(2 * EXCHANGE_WAIT_MS < EXCHANGE_TIMEOUT_MS);
 const _: () = assert!(EXCHANGE_WINDOW.real * 4 <= EXCHANGE_FAR_WINDOW.real);
 const _: () = assert!(SLOTS as u64 / GC_TICK_SLOTS as u64 * 10 + ROUND_BACKOFF_MS < ROUND_TURN_MS);
-const _: () = assert!(ROUND_FETCH_MS < ROUND_TIMEOUT_MS && ROUND_TIMEOUT_MS < ROUND_SILENCE_MS);
+const _: () = assert!(ROUND_TIMEOUT_MS < ROUND_SILENCE_MS);
 const _: () = assert!(ROUND_MARGIN_MS > 2 * CLOCK_SKEW_MS && ROUND_MARGIN_MS <= HLC_RESERVE_MS);
 const _: () = assert!(DEFAULT_TIMEOUT_MS <= MAX_TIMEOUT_MS && SILENT_MS < DEFAULT_TIMEOUT_MS);
 const _: () = assert!(HEDGE_MS < RELAY_MS && RELAY_BYTES.real > VALUE_BYTES + STORED_KEY_BYTES);

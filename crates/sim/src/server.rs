@@ -398,6 +398,7 @@ impl SimServer {
                 Some(message) => shard.on_batch(from, &[message], now, store, out),
                 None => shard.on_message(from, message, now, store, out),
             },
+            ShardInput::Bytes(from) => shard.on_batch(from, &[], now, store, out),
             ShardInput::Loaded(mut loaded) => {
                 store.note_loaded(&mut loaded);
                 shard.on_loaded(loaded, now, store, out)

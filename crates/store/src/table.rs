@@ -97,6 +97,8 @@ pub struct Table {
 pub(crate) struct MarkerFacts {
     /// About how many bytes the markers take on the disk, with the entries that they hide.
     pub(crate) freed_bytes: Option<u64>,
+    /// About how many bytes its records without a value hide. 0 unless GC was held up.
+    pub(crate) replaced_bytes: u64,
     /// The engine's tick at which the oldest entry or marker was flushed.
     pub(crate) since_tick: Option<u64>,
 }

@@ -90,8 +90,6 @@ pub const EXCHANGE_KEYS: usize = core_limits::EXCHANGE_KEYS.real;
 pub const EXCHANGE_RECORDS: usize = core_limits::EXCHANGE_RECORDS.real;
 /// Most records in one answer during a rebuild.
 pub const REBUILD_RECORDS: usize = core_limits::REBUILD_RECORDS.real;
-/// Most writes in one reply during a rebuild: `REBUILD_FEW_RECORDS` keys, each with the maximum number of siblings.
-pub const REBUILD_WRITES: usize = core_limits::REBUILD_FEW_RECORDS * core_limits::SIBLINGS;
 /// Most steps of GC rounds in one message.
 pub const ROUND_STEPS: usize = core_limits::ROUND_STEPS.real;
 /// Longest encoded layout, in bytes.

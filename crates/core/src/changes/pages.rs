@@ -9,7 +9,11 @@ use crate::{
     base::varint::{front_u64, put_u64},
     changes::change::Entry,
     limits::PAGE_SWEEP_PAGES,
-    records::{key, slot::Slot, version::Record},
+    records::{
+        key,
+        slot::Slot,
+        version::{Record, Value},
+    },
 };
 use alloc::vec::Vec;
 use bytes::Bytes;
@@ -93,10 +97,10 @@ pub fn generation_of(entry: &Entry) -> Option<u64> {
 }
 
 /// Whether a record keeps the pages of a generation: a live version is their root, perhaps behind a sibling. While the clock cannot be trusted,
-/// any expired version keeps them too. The sweep would seal it as deleted, and it must return if the clocks are set back.
+/// any expired version that is not freed keeps them too. The sweep would seal it as deleted, and it must return if the clocks are set back.
 pub(crate) fn names(record: &Record, generation: u64, wall_ms: u64, trusts_clock: bool) -> bool {
     record.versions.iter().any(|version| match version.expired(wall_ms) {
-        true => !trusts_clock,
+        true => !trusts_clock && version.value != Value::Freed,
         false => version.entry().is_some_and(|entry| generation_of(&entry) == Some(generation)),
     })
 }

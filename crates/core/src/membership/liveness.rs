@@ -14,8 +14,8 @@
 //! | *stalled* | a ping is unanswered for [`STALLED_MS`], so the peer probably makes no progress | with the answer | it loses the deletes of the sharded keyspace, which a slow peer keeps |
 //! | *deaf* | a ping is unanswered for [`SILENT_MS`]. If the peer is live, the link works in one direction only | with the answer | no quorum is expected to include it |
 //!
-//! If all peers are late, none is slow, because this server is more likely the cause. During a large change, a peer is unresponsive or
-//! deaf only after [`LONG_STEP_MS`].
+//! If all peers are late, this server is more likely the cause, and only one that is far later than another is slow. During a large change,
+//! a peer is unresponsive or deaf only after [`LONG_STEP_MS`].
 //!
 //! These states are what this shard sees. What a peer says of itself is its [verdict](crate::membership::fitness).
 
@@ -120,6 +120,12 @@ impl Peer {
     /// How long a silence may last that has begun at this time, in milliseconds.
     fn silence_limit_ms(&self, since_ms: u64) -> u64 {
         if since_ms < self.busy_until_ms { LONG_STEP_MS } else { SILENT_MS }
+    }
+
+    /// How much longer than the fastest one the last ping has taken, or the oldest open one takes.
+    fn delay_ms(&self, now: Now) -> u64 {
+        let open_ms = self.asked_ms.map(|asked_ms| now.mono_ms.saturating_sub(asked_ms));
+        open_ms.max(self.trip_ms).unwrap_or(0).saturating_sub(self.fastest_ms.unwrap_or(0))
     }
 
     fn is_late(&self, now: Now) -> bool {
@@ -232,10 +238,18 @@ impl Liveness {
         now.mono_ms < self.late_until_ms && self.is_later_than_others(peer, now)
     }
 
+    /// The same, whether or not all others do too.
+    #[inline]
+    pub(crate) fn is_delayed(&self, peer: MemberNumber, now: Now) -> bool {
+        now.mono_ms < self.late_until_ms && self.peers.get(&peer).is_some_and(|peer| peer.is_late(now))
+    }
+
     #[cold]
     fn is_later_than_others(&self, peer: MemberNumber, now: Now) -> bool {
-        let is_late = self.peers.get(&peer).is_some_and(|peer| peer.is_late(now));
-        is_late && self.peers.values().any(|other| other.live && !other.is_late(now))
+        let Some(peer) = self.peers.get(&peer).filter(|peer| peer.is_late(now)) else { return false };
+        // One late answer of the others must not bring work back to a peer whose link has a long queue.
+        let is_far_ahead = |other: &Peer| 2 * other.delay_ms(now) + SILENT_MS / 2 <= peer.delay_ms(now);
+        self.peers.values().any(|other| other.live && (!other.is_late(now) || is_far_ahead(other)))
     }
 
     /// Whether a ping has been without an answer for [`STALLED_MS`].
@@ -406,7 +420,7 @@ impl Liveness {
     pub(crate) fn received(&mut self, from: MemberNumber, body: &Body, now: Now, events: &mut Vec<Event>) {
         self.heard(from, now, events);
         match *body {
-            Body::Pong { sent_ms, wall_ms, ref report } => {
+            Body::Pong { sent_ms, wall_ms, ref report, .. } => {
                 self.note_report(from, report, now);
                 self.answered(from, sent_ms, wall_ms, report.is_delayed, now);
             }
@@ -596,5 +610,10 @@ mod tests {
         assert_eq!(pass(7_000, 600, 600), [false, false], "this server has perhaps stood still");
         assert_eq!(pass(8_000 + SLOW_MEMORY_MS, 600, 300), [true, false]);
         assert_eq!(pass(9_000 + 2 * SLOW_MEMORY_MS, 0, 300), [false, false]);
+        assert_eq!(
+            pass(14_000 + 2 * SLOW_MEMORY_MS, 2_000, 450),
+            [true, false],
+            "both are late, but one far more"
+        );
     }
 }

@@ -15,7 +15,7 @@ use crate::{
     records::key::StoredKey,
     records::slot::Slot,
     records::tree::is_collectable,
-    records::version::{Record, Version},
+    records::version::{Record, Value, Version},
     time::hlc::{Hlc, Now},
 };
 use alloc::{boxed::Box, collections::BTreeMap, vec, vec::Vec};
@@ -40,7 +40,8 @@ pub(crate) fn is_near_expiry(key: &[u8], expires_ms: Option<u64>, cx: &Context<'
 /// Whether all values of a key of the sharded keyspace have expired. Until the proposer has deleted them, a slower clock brings them back.
 #[inline]
 pub(crate) fn needs_tombstone(key: &[u8], record: &Record, cx: &Context<'_>) -> bool {
-    record.versions.iter().any(|it| is_near_expiry(key, it.expires_ms, cx))
+    let expires_ms = |it: &Version| if it.value == Value::Freed { Some(0) } else { it.expires_ms };
+    record.versions.iter().any(|it| is_near_expiry(key, expires_ms(it), cx))
         && record.plain(cx.now.wall_ms).is_none()
 }
 

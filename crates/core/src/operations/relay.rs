@@ -1,10 +1,11 @@
 //! Relays: one copy of a write goes to each other data centre, and an owner there passes it on to the others.
 //!
 //! Links between data centres are slow and expensive. All owners answer the coordinator directly. If a relay fails, refuses or takes too
-//! long, its targets get the write directly. Receiving a write twice does no harm.
+//! long, its targets get the write directly, except over a link that is late anyway. Receiving a write twice does no harm.
 
 use crate::{
     base::ids::MemberNumber,
+    base::small_sort::SmallSort,
     limits::REPLICAS,
     local::replica::Context,
     protocol::message::{Body, OpId, Terms},
@@ -34,6 +35,7 @@ impl Relays {
         if !cx.has_one_dc() {
             let far = |&member: &MemberNumber| !cx.is_near(member) && cx.liveness.is_live(member);
             let mut far: Members = direct.iter().copied().filter(far).collect();
+            far.small_sort_by_key(|member| cx.liveness.is_delayed(*member, cx.now));
             while let Some(relay) = far.first().copied() {
                 let (same, others): (Members, Members) =
                     far.into_iter().partition(|&member| cx.is_same_dc(member, relay));
@@ -62,8 +64,17 @@ impl Relays {
         targets
     }
 
-    /// Removes and returns all targets.
-    pub(crate) fn take_all(&mut self) -> Members {
-        self.0.drain(..).map(|(_, target)| target).collect()
+    /// Removes and returns the targets that a direct copy may reach sooner.
+    pub(crate) fn take_prompt(&mut self, cx: &Context<'_>) -> Members {
+        let targets: Members =
+            self.0.iter().filter(|route| !is_congested(route, cx)).map(|route| route.1).collect();
+        self.0.retain(|(_, target)| !targets.contains(target));
+        targets
     }
+}
+
+/// Whether the messages to a relay and to its target both queue, as on a narrow link between two data centres. Direct copies would
+/// multiply the load there.
+pub(crate) fn is_congested(&(relay, target): &(MemberNumber, MemberNumber), cx: &Context<'_>) -> bool {
+    [relay, target].into_iter().all(|it| cx.liveness.is_live(it) && cx.liveness.is_delayed(it, cx.now))
 }

@@ -98,7 +98,9 @@ impl RmwRequest {
             RmwRequest::Replace(token, Payload::Value { bytes, expires_ms, .. }) => {
                 Op::Set { basis: Basis::Checked(token), value: bytes, expires_ms }
             }
-            RmwRequest::Replace(token, Payload::Delete) => Op::Delete { basis: Basis::Checked(token) },
+            RmwRequest::Replace(token, Payload::Freed { .. } | Payload::Delete) => {
+                Op::Delete { basis: Basis::Checked(token) }
+            }
             RmwRequest::Put(Some(Entry { bytes, expires_ms, .. })) => {
                 Op::Set { basis: Basis::Plain, value: bytes, expires_ms }
             }

@@ -92,6 +92,11 @@ impl Need {
         }
     }
 
+    /// Whether the level may be met without a majority of so many owners.
+    pub fn is_below_majority(self, owners: usize) -> bool {
+        self == Need::LocalQuorum || 2 * self.of(owners) <= owners
+    }
+
     /// Whether it matters in which data centres the owners are.
     pub fn is_by_dc(self) -> bool {
         matches!(self, Need::LocalQuorum | Need::EachQuorum)

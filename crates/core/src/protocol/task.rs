@@ -4,7 +4,8 @@
 use crate::{
     base::ids::{Dot, Lsn, MemberNumber},
     protocol::message::{
-        BatchAnswer, Body, Delivered, KeyList, OpId, RepairVerdict, StampedRecord, Terms, Watermarks,
+        Asker, BatchAnswer, Body, Delivered, KeyDigest, KeyList, OpId, RepairVerdict, StampedRecord, Terms,
+        Watermarks,
     },
     protocol::request::{Outcome, Request, Ticket},
     records::tree::Fingerprint,
@@ -72,16 +73,6 @@ pub(crate) enum Step {
     Behind(Slot),
     /// The record of a transaction with this key says that it has committed or aborted.
     AttemptEnded(Bytes),
-    /// The fetch from an old owner of a slot has ended.
-    CaughtUp(Slot, MemberNumber, FetchOutcome),
-}
-
-/// How a strict fetch has ended.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum FetchOutcome {
-    /// This server has all of the peer's records.
-    Complete,
-    Failed,
 }
 
 /// An operation of another server that waits for an answer.
@@ -140,12 +131,14 @@ pub(crate) enum Task {
     TakeRepair(MemberNumber, Option<OpId>, Vec<StampedRecord>),
     /// An `explain` from another server.
     AnswerProbe(Requester),
-    /// A part of an anti-entropy exchange.
-    Exchange(Box<ExchangeTask>),
-    /// A part of a rebuild.
-    Rebuild(Box<RebuildTask>),
-    /// A part of a GC round or of a collection.
-    Gc(Box<GcTask>),
+    /// Compare or join a record for a fetch.
+    Fetch(Box<(FetchId, FetchTask)>),
+    /// Add the record to the page with this number, for another owner.
+    Serve(u64),
+    /// Join a write from the buffer, in this attempt to rebuild the slot.
+    JoinBuffered(u64, Arc<Write>),
+    /// Remove the record or free its expired value, if that is allowed.
+    Collect,
     /// A hint for this server, with the stand-in, the delivery, and the hint's index in the delivery.
     TakeHint(MemberNumber, OpId, usize, Arc<Write>),
     /// A task for the hints of the key.
@@ -169,7 +162,9 @@ impl Task {
     /// Whether the task is a part of a rebuild, an exchange, a delivery or a GC round. They look up all keys of a page at once.
     pub(crate) fn is_background(&self) -> bool {
         match self {
-            Task::Exchange(_) | Task::Rebuild(_) | Task::Gc(_) | Task::TakeHint(..) => true,
+            Task::Fetch(_) | Task::Serve(_) | Task::JoinBuffered(..) | Task::Collect | Task::TakeHint(..) => {
+                true
+            }
             Task::Hint(task) => {
                 matches!(**task, HintTask::Buffer(BufferTask::Fetched(..) | BufferTask::FromOldCopy(_)))
             }
@@ -192,40 +187,20 @@ impl Task {
     }
 }
 
-/// A part of a fetch that needs the record of a key.
+/// Names a fetch of one slot from one peer.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct FetchId {
+    pub(crate) asker: Asker,
+    pub(crate) slot: Slot,
+    pub(crate) peer: MemberNumber,
+    pub(crate) number: u64,
+}
+
+/// What a fetch does with this server's record of a key.
 #[derive(Debug)]
 pub(crate) enum FetchTask {
-    /// Compares this server's record with a shortened digest of another owner's.
-    Compare { key: Bytes, digest: u64 },
-    /// Joins a record that another owner has sent.
-    Join(StampedRecord),
-}
-
-/// A part of an anti-entropy exchange that needs the record of a key.
-#[derive(Debug)]
-pub(crate) enum ExchangeTask {
-    /// A part of the fetch in this session.
-    Fetch(u64, FetchTask),
-    /// Adds the record to the reply with this number.
-    AddToBatch(u64),
-}
-
-/// A part of a rebuild that needs the record of a key. The task is ignored if its attempt has ended.
-#[derive(Debug)]
-pub(crate) enum RebuildTask {
-    /// Joins a record that another owner has sent.
-    JoinFetched { attempt: u64, from: MemberNumber, record: StampedRecord },
-    /// Joins a write from the buffer.
-    JoinBuffered { attempt: u64, write: Arc<Write> },
-}
-
-/// A part of a GC round or of a collection that needs the record of a key.
-#[derive(Debug)]
-pub(crate) enum GcTask {
-    /// A part of the fetch in this session.
-    Fetch(u64, FetchTask),
-    /// Removes the record, if that is allowed.
-    Collect,
+    Compare(KeyDigest),
+    Join(Bytes, StampedRecord),
 }
 
 /// What to do with the hints of a key once they have been looked up.
@@ -244,6 +219,8 @@ pub(crate) enum HintTask {
     Delivered(Dot, MemberNumber),
     /// The targets of the hints have changed with the layout.
     Retarget,
+    /// Values of the hints have expired.
+    Free,
     /// A task for the buffer of a slot that is being rebuilt.
     Buffer(BufferTask),
 }
@@ -265,7 +242,7 @@ pub(crate) enum BufferTask {
     /// Buffers a write from its coordinator.
     Incoming(MemberNumber, OpId, Arc<Write>),
     /// Buffers a write from another owner's buffer. The fields are the rebuild's attempt, that owner, and the write.
-    Fetched(u64, MemberNumber, Arc<Write>),
+    Fetched(FetchId, Arc<Write>),
     /// Buffers a write from this server's own, outdated copy of the slot.
     FromOldCopy(Arc<Write>),
 }

@@ -123,6 +123,11 @@ impl HiddenCounts {
         self.rows.iter().any(|row| row.database.and_then(Database::namespace).is_some())
     }
 
+    /// The size of all namespaces in the slot.
+    pub(crate) fn namespace_bytes(&self) -> u64 {
+        self.rows.iter().map(|row| row.bytes.max(0) as u64).fold(0, u64::saturating_add)
+    }
+
     /// The size of a namespace.
     pub fn bytes_of(&self, namespace: Namespace) -> u64 {
         self.rows_of(Databases::All(Some(namespace)))

@@ -5,8 +5,14 @@
 //! disk and delivers the result later. A change returns its log position, and [`Storage::durable`] tells up to which position changes are
 //! durable.
 
+mod space;
+
+pub use space::{Refusal, SpaceUse};
+
 use crate::{
+    Knob,
     base::{ids::Lsn, transfers::WriteLoad},
+    knob,
     records::key::{Database, Databases, StoredKey},
     records::tree::{HashSpan, RangeSums, Sum, point_hash, stored_collectable_from},
     records::version::{DigestKey, Record, Value},
@@ -15,6 +21,9 @@ use crate::{
 };
 use alloc::{borrow::Cow, boxed::Box, sync::Arc, vec::Vec};
 use bytes::Bytes;
+
+/// A longer record is not examined by [`is_valueless`].
+const VALUELESS_BYTES: Knob = knob!(VALUELESS_BYTES, 256, 64..=128);
 
 /// A lookup or scan that needs the disk. Unique within a shard while it is open.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -245,63 +254,6 @@ pub struct Similarity {
     pub from: usize,
 }
 
-/// Why writes are refused at the moment. Reads continue.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Refusal {
-    /// The disk is nearly full.
-    DiskFull,
-    /// The log or flushes are behind, and memory has reached its limit.
-    Backlog,
-    /// A sync failed; the server stops.
-    Failed,
-}
-
-/// What a write to storage is for. Work that frees space may use the disk's reserve.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum SpaceUse {
-    /// New data. The reserve stays free.
-    Data,
-    /// Data that this server lacks, and without which a GC round or a layout change cannot end.
-    CatchUp,
-    /// A change that takes items from a collection (rule R61). It rewrites what stays, so it must leave space for deletes.
-    Shrink,
-    /// A delete. Its record is small, but clients can send any number of them.
-    Delete,
-    /// The removal of records and slots, and writes of slot metadata.
-    Cleanup,
-    /// A change of the cluster's policy. The policy is small, and holds the setting that lowers the reserve.
-    Policy,
-}
-
-impl SpaceUse {
-    /// The use of a write with or without a value.
-    pub fn of_write(has_value: bool) -> SpaceUse {
-        if has_value { SpaceUse::Data } else { SpaceUse::Delete }
-    }
-
-    /// This use, unless the key is that of the policy or of a flush marker.
-    #[inline]
-    pub fn for_key(self, key: &[u8]) -> SpaceUse {
-        match key {
-            _ if !crate::records::key::is_hidden(key) => self,
-            crate::records::key::POLICY => SpaceUse::Policy,
-            _ if crate::records::key::is_flush_marker(key) => SpaceUse::Delete,
-            _ => self,
-        }
-    }
-
-    /// How much of the disk's reserve must be free for this use. Merges need the remainder.
-    pub fn share_of(self, reserve_bytes: u64) -> u64 {
-        match self {
-            SpaceUse::Data => reserve_bytes,
-            SpaceUse::CatchUp => reserve_bytes / 4 * 3,
-            SpaceUse::Shrink => reserve_bytes / 8 * 3,
-            SpaceUse::Delete => reserve_bytes / 4,
-            SpaceUse::Cleanup | SpaceUse::Policy => 0,
-        }
-    }
-}
-
 /// The time of a stored record, by which [`PageKind::Newer`] selects. Hints have none.
 pub fn record_time(slot: Slot, record: &[u8]) -> Option<u64> {
     if slot.keeps_hints() { None } else { Record::time_of(record).map(|time| time.0) }
@@ -310,6 +262,13 @@ pub fn record_time(slot: Slot, record: &[u8]) -> Option<u64> {
 /// The [`expiry_second`] of a stored record's bucket. Hints and records that do not expire have none.
 pub fn record_expiry(slot: Slot, record: &[u8]) -> Option<u64> {
     if slot.keeps_hints() { None } else { stored_collectable_from(record).map(expiry_second) }
+}
+
+/// Whether a stored record is a tombstone or has only freed values. Any short record of hints counts.
+pub fn is_valueless(slot: Slot, stored: &[u8]) -> bool {
+    let is_decoded_so = || Record::decode(Bytes::copy_from_slice(stored)).is_ok_and(|it| !it.has_value());
+    stored.len() <= VALUELESS_BYTES.get()
+        && (slot.keeps_hints() || Record::glance(stored).map_or_else(is_decoded_so, |it| it.value.is_none()))
 }
 
 /// Appends a stored record whose values are empty. Its digest, expiry and origin stay the same.
@@ -506,6 +465,10 @@ pub trait Storage {
     /// Rewrites the tables that hold much of the slot without the selected records. The slot's sums and counts then are too high until
     /// the next [`Mutation::Tree`], which must wait for the end of the filter. After a restart the sums are unknown instead.
     fn start_filter(&mut self, _slot: Slot, _filter: CompactionFilter) {}
+
+    /// Says that GC is held up in the slot's cell. The values that records without a value have replaced should leave the files, as
+    /// after [`Mutation::Forget`]. No result depends on this.
+    fn erase_replaced(&mut self, _slot: Slot) {}
 
     /// Whether a filter may still drop records of the slot.
     fn is_filtering(&self, _slot: Slot) -> bool {

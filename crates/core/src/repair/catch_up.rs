@@ -15,21 +15,20 @@ use crate::{
     bug::Bug,
     limits::{
         CATCH_UP_CHECK_MS, CATCH_UP_FETCHES, CATCH_UP_PATIENCE_MS, CATCH_UP_REST_MS, CATCH_UP_RESYNC_KEYS,
-        CATCH_UP_TIMEOUT_MS, CELLS, EXCHANGE_GROUP, GRANT_MS,
+        CELLS, EXCHANGE_GROUP, GRANT_MS,
     },
-    local::replica::Context,
-    local::replica::Trees,
+    local::replica::{Context, Questions, Trees},
     membership::layout_log::Stage,
-    protocol::message::{Body, Exchange},
-    protocol::task::{FetchOutcome, Members},
+    protocol::message::{Answer, Asker, Question},
+    protocol::task::{FetchId, Members},
     records::slot::Slot,
-    repair::{anti_entropy::AntiEntropy, gc::GarbageCollector},
+    repair::{
+        anti_entropy::AntiEntropy,
+        pull::{Fetch, Fetches, Progress},
+    },
     time::hlc::Hlc,
 };
-use alloc::{
-    collections::{BTreeMap, BTreeSet},
-    vec::Vec,
-};
+use alloc::{collections::BTreeMap, vec::Vec};
 
 /// The slots that one request compares with one old owner: a group of slots of one cell.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -58,12 +57,11 @@ pub(crate) struct CatchUp {
     slots: BTreeMap<Slot, Members>,
     /// Groups that are not compared yet, and the earliest time to compare each, in monotonic milliseconds.
     groups: BTreeMap<Group, u64>,
-    /// Unanswered requests for groups, by session, and when they were sent.
-    asked: BTreeMap<u64, (Group, u64)>,
+    /// The open questions about groups, by number.
+    asked: BTreeMap<u64, Group>,
     /// Slots that differ from an old owner's, and when they may be fetched.
     differing: BTreeMap<(Slot, MemberNumber), u64>,
-    /// Fetches that have not ended.
-    fetching: BTreeSet<(Slot, MemberNumber)>,
+    fetches: Vec<Fetch>,
     /// Until when old owners that are out of reach are waited for.
     patient_until_ms: u64,
     /// When it was last checked which slots have caught up.
@@ -84,7 +82,7 @@ impl CatchUp {
         let (patient_until_ms, copied_from) = (cx.now.mono_ms + CATCH_UP_PATIENCE_MS, self.copied_from);
         *self = CatchUp { begun: true, patient_until_ms, ..CatchUp::default() };
         if cx.layout_record.stage() == Stage::Copy {
-            self.copied_from = copied_from.or(Some(cx.clock.read(cx.now)));
+            self.copied_from = copied_from.or(Some(cx.clock.present(cx.now)));
         }
         if cx.layout_record.stage() != Stage::Joint || cx.config.bug.is(Bug::CaughtUpEarly) {
             return;
@@ -109,12 +107,7 @@ impl CatchUp {
     }
 
     /// Time passed: compares groups, and fetches slots that differ.
-    pub(crate) fn tick(
-        &mut self,
-        gc: &mut GarbageCollector,
-        comparer: &mut AntiEntropy,
-        cx: &mut Context<'_>,
-    ) {
+    pub(crate) fn tick(&mut self, comparer: &mut AntiEntropy, cx: &mut Context<'_>) {
         if !self.begun {
             self.enter(comparer, cx);
         }
@@ -127,25 +120,16 @@ impl CatchUp {
             self.patient_until_ms = now_ms + CATCH_UP_PATIENCE_MS;
             return;
         }
-        let groups = &mut self.groups;
-        self.asked.retain(|_, (group, sent_ms)| {
-            let waits = *sent_ms + CATCH_UP_TIMEOUT_MS > now_ms;
-            if !waits {
-                groups.insert(*group, now_ms);
-            }
-            waits
-        });
         let live = |owner: MemberNumber| cx.liveness.is_live(owner);
         let due = self.groups.iter().filter(|(group, due_ms)| **due_ms <= now_ms && live(group.owner));
         let free = CATCH_UP_FETCHES.get().saturating_sub(self.asked.len());
         for group in due.map(|(group, _)| *group).take(free).collect::<Vec<_>>() {
             self.groups.remove(&group);
-            let session = cx.next_request_id();
-            self.asked.insert(session, (group, now_ms));
-            let ask = Exchange::Slots { session, group: group.group };
-            cx.send(group.owner, Slot::new(group.cell), 0, Body::Exchange(ask));
+            let (slot, number) = (Slot::new(group.cell).expect("a cell is a slot"), cx.next_request_id());
+            self.asked.insert(number, group);
+            let id = FetchId { asker: Asker::CatchUp, slot, peer: group.owner, number };
+            Questions::ask(id, Question::Slots(group.group), 0, cx);
         }
-        let free = CATCH_UP_FETCHES.get().saturating_sub(self.fetching.len());
         let due = self.differing.iter().filter(|((slot, owner), due_ms)| {
             // A copy that is damaged is rebuilt first.
             **due_ms <= now_ms
@@ -153,10 +137,13 @@ impl CatchUp {
                 && !cx.withholds(*slot)
                 && !Trees::awaits_ranges(*slot, cx)
         });
+        let free = CATCH_UP_FETCHES.get().saturating_sub(self.fetches.len());
         for (slot, owner) in due.map(|(&pair, _)| pair).take(free).collect::<Vec<_>>() {
             self.differing.remove(&(slot, owner));
-            self.fetching.insert((slot, owner));
-            gc.catch_up(slot, owner, cx);
+            self.fetches.push(Fetch::new(Asker::CatchUp, slot, owner, cx));
+        }
+        for id in Vec::from_iter(self.fetches.iter().map(|fetch| fetch.id)) {
+            self.go_on(id, cx);
         }
         if now_ms >= self.checked_ms + CATCH_UP_CHECK_MS {
             self.checked_ms = now_ms;
@@ -164,18 +151,9 @@ impl CatchUp {
         }
     }
 
-    /// Whether this session belongs to a pending request for a group.
-    pub(crate) fn is_asked(&self, session: u64) -> bool {
-        self.asked.contains_key(&session)
-    }
-
-    /// An old owner has answered a request for a group.
-    pub(crate) fn answered(&mut self, from: MemberNumber, answer: Exchange, cx: &Context<'_>) {
-        let Some((group, _)) = self.asked.remove(&answer.session()).filter(|(group, _)| group.owner == from)
-        else {
-            return;
-        };
-        let Exchange::SlotRoots { roots, .. } = answer else {
+    /// An old owner has answered the question about a group.
+    fn compare_group(&mut self, group: Group, answer: Answer, cx: &Context<'_>) {
+        let Answer::Roots { roots, .. } = answer else {
             self.groups.insert(group, cx.now.mono_ms + CATCH_UP_REST_MS);
             return;
         };
@@ -183,40 +161,9 @@ impl CatchUp {
             let Some(done) = self.slots.get_mut(&slot) else { continue };
             let is_comparable = !cx.withholds(slot) && cx.has_sums(slot);
             if is_comparable && roots.get(at) == Some(&cx.root(slot)) {
-                done.push(from);
+                done.push(group.owner);
             } else {
-                self.differing.insert((slot, from), 0);
-            }
-        }
-    }
-
-    /// An old owner has refused a request for a cell, because it has not entered `Joint` yet. It is asked again before the timeout.
-    pub(crate) fn owner_lags(&mut self, slot: Slot, from: MemberNumber, cx: &Context<'_>) {
-        self.asked.retain(|_, (group, _)| {
-            let is_refused = (group.owner, group.cell) == (from, slot.cell());
-            if is_refused {
-                self.groups.insert(*group, cx.now.mono_ms + CATCH_UP_REST_MS);
-            }
-            !is_refused
-        });
-    }
-
-    /// A fetch has ended.
-    pub(crate) fn fetched(
-        &mut self,
-        slot: Slot,
-        from: MemberNumber,
-        outcome: FetchOutcome,
-        cx: &Context<'_>,
-    ) {
-        if !self.fetching.remove(&(slot, from)) {
-            return;
-        }
-        let Some(done) = self.slots.get_mut(&slot) else { return };
-        match outcome {
-            FetchOutcome::Complete => done.push(from),
-            FetchOutcome::Failed => {
-                _ = self.differing.insert((slot, from), cx.now.mono_ms + CATCH_UP_REST_MS)
+                self.differing.insert((slot, group.owner), 0);
             }
         }
     }
@@ -246,6 +193,34 @@ impl CatchUp {
             && self.slots.is_empty()
             && self.leased_until_ms <= cx.now.mono_ms
             && (self.fetched_lsn <= cx.storage().durable() || cx.config.bug.is(Bug::ReadyBeforeSync))
+    }
+}
+
+impl Fetches for CatchUp {
+    fn fetch(&mut self, id: FetchId) -> Option<&mut Fetch> {
+        self.fetches.iter_mut().find(|fetch| fetch.id == id)
+    }
+
+    fn answered(&mut self, id: FetchId, answer: Answer, cx: &mut Context<'_>) {
+        if let Some(group) = self.asked.remove(&id.number) {
+            self.compare_group(group, answer, cx);
+        } else if self.fetch(id).is_some_and(|fetch| fetch.take_answer(answer, cx)) {
+            self.go_on(id, cx);
+        }
+    }
+
+    fn go_on(&mut self, id: FetchId, cx: &mut Context<'_>) {
+        // All keys are compared: without a write fence, a late write can move a key to another sum meanwhile.
+        match self.fetch(id).map(|fetch| fetch.advance_listing(Hlc::ZERO, cx)) {
+            Some(Progress::Complete) if !cx.withholds(id.slot) => {
+                self.slots.get_mut(&id.slot).into_iter().for_each(|done| done.push(id.peer))
+            }
+            Some(Progress::Complete | Progress::Failed(_)) => {
+                self.differing.insert((id.slot, id.peer), cx.now.mono_ms + CATCH_UP_REST_MS);
+            }
+            _ => return,
+        }
+        self.fetches.retain(|fetch| fetch.id != id);
     }
 }
 

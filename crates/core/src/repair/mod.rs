@@ -2,14 +2,14 @@
 //!
 //! | module | contents |
 //! |---|---|
+//! | `pull` | how an owner gets the records of another, for all of the following |
 //! | [`anti_entropy`] | anti-entropy: owners compare their copies of a slot and fetch what they lack |
-//! | `fetch` | fetches from another owner what this one lacks of a slot, for an exchange or a GC round |
 //! | [`rebuild`] | slots whose copy is damaged, lost or outdated: salvage, then a new copy from the other owners |
 //! | `catch_up` | new owners fetch what they lack before the old owners give a slot up |
 //! | [`gc`] | GC rounds, and the removal of deleted and expired records |
 
 pub mod anti_entropy;
 pub(crate) mod catch_up;
-pub(crate) mod fetch;
 pub mod gc;
+pub(crate) mod pull;
 pub mod rebuild;

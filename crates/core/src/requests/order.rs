@@ -58,7 +58,7 @@ impl Coordinator {
                 Payload::Value { bytes, expires_ms, .. } => {
                     Op::Set { basis: write.basis, value: bytes, expires_ms }
                 }
-                Payload::Delete => Op::Delete { basis: write.basis },
+                Payload::Freed { .. } | Payload::Delete => Op::Delete { basis: write.basis },
             };
             let request = Request { key: operation.key.clone(), op, level: operation.level, timeout_ms: 0 };
             let mut forward = ForwardOp::new(request, true);

@@ -22,7 +22,8 @@ use crate::{
     bug::Bug,
     limits::{FORWARD_SILENT_MS, HEDGE_MS},
     local::replica::Context,
-    operations::{Again, Check, IN_FLIGHT, LocalCopy, OperationKind, OwnerAnswer, WriteStage},
+    operations::roles::is_ordered,
+    operations::{Again, Check, IN_FLIGHT, LocalCopy, Operation, OperationKind, OwnerAnswer, WriteStage},
     protocol::message::{Body, OpId, Terms, WriteVerdict},
     protocol::message::{ReadVerdict, StampedRecord},
     protocol::request::{Op, Outcome, Rejected, Request},
@@ -212,7 +213,7 @@ impl Coordinator {
     }
 
     /// Starts a change again under a new layout, unless it may have taken effect. It keeps its start time: the margin of
-    /// [`Operation::is_late`](crate::operations::Operation::is_late) would else shrink with each layout.
+    /// [`Operation::is_late`] would else shrink with each layout.
     fn restart_rmw(&mut self, op: OpId, cx: &mut Context<'_>) {
         let operation = self.operations.in_flight(op);
         let (began_ms, is_late) = (operation.began_ms, operation.is_late(cx.now.mono_ms));
@@ -245,7 +246,7 @@ impl Coordinator {
         if write.sent_ms + HEDGE_MS > cx.now.mono_ms {
             return;
         }
-        for owner in write.relays.take_all() {
+        for owner in write.relays.take_prompt(cx) {
             self.resend(op, owner, cx);
         }
     }
@@ -294,6 +295,10 @@ impl Coordinator {
             }
             self.bypass_slow_relays(op, cx);
             let operation = self.operations.in_flight(op);
+            if is_extended_in_vain(operation, cx) {
+                self.timed_out(op, cx);
+                continue;
+            }
             let waives = operation.waives_when_slow(cx);
             match &mut operation.kind {
                 OperationKind::Write(write) => match write.stage {
@@ -331,11 +336,22 @@ impl Coordinator {
     }
 }
 
+/// Whether a forwarded change is past its own deadline, and waits only because of an extension by a proposer that is now suspected.
+/// A large change may keep its proposer silent, and a namespace has its own failover.
+fn is_extended_in_vain(operation: &Operation, cx: &Context<'_>) -> bool {
+    let OperationKind::Forward(forward) = &operation.kind else { return false };
+    let now_ms = cx.now.mono_ms;
+    (operation.began_ms + forward.request.timeout_ms..operation.deadline_ms).contains(&now_ms)
+        && matches!(forward.to[..], [proposer] if !cx.liveness.is_live(proposer))
+        && !cx.acceptor().expects_delays(now_ms)
+        && !is_ordered(&operation.key, cx)
+}
+
 /// Whether a forwarded request may go to two owners: a read, or the empty change by which a read has an expiry decided (rule R76).
 /// A namespace has its own [failover](crate::consensus::failover).
 fn is_hedged(request: &Request, cx: &Context<'_>) -> bool {
     match &request.op {
-        Op::Rmw { change } => change.is_empty() && !crate::operations::roles::is_ordered(&request.key, cx),
+        Op::Rmw { change } => change.is_empty() && !is_ordered(&request.key, cx),
         op => *op == Op::Get,
     }
 }

@@ -90,6 +90,7 @@ impl Machines {
                 refuse_epoch(from, before.epoch(), op, Some(slot.of_keys()), cx);
             }
         }
+        let lost = cx.replica.questions.close_lost(|_| true);
         self.hints.follow(before, cx);
         Acceptor::follow_layout(cx);
         Leases::of(cx).end_all();
@@ -99,6 +100,8 @@ impl Machines {
         self.rebuilds.follow(before, cx);
         self.gc.forget();
         self.catch_up.enter(&mut self.comparer, cx);
+        self.pulls.forget();
+        self.decline(lost, cx);
         self.coordinator.proposer().layout_changed(cx);
         self.coordinator.restart_all(cx);
     }

@@ -1,6 +1,6 @@
 //! Tells requests from answers, for the checks that a message must pass.
 
-use crate::protocol::message::{Body, OpId};
+use crate::protocol::message::{Body, Exchange, OpId};
 
 /// Whether a message belongs to a request of a client.
 pub(super) fn is_for_client(body: &Body) -> bool {
@@ -29,7 +29,7 @@ pub(super) struct EpochBoundRequest {
 /// `None` for answers, and for messages that hold under any layout.
 pub(super) fn epoch_bound_request(body: &Body) -> Option<EpochBoundRequest> {
     let op = match body {
-        Body::Exchange(exchange) if !exchange.is_answer() => None,
+        Body::Exchange(Exchange::Ask { .. }) => None,
         // Both requests and answers of GC rounds are valid only under one layout.
         Body::Rounds(_) => None,
         Body::Attached { .. } => None,

@@ -15,7 +15,7 @@ use crate::{
     local::replica::{Context, uses},
     operations::{Again, Origin, OwnerAnswer},
     protocol::message::{
-        BatchAnswer, Body, BodyRef, Exchange, Message, MessageRef, OpId, ReadVerdict, Terms, WriteVerdict,
+        BatchAnswer, Body, BodyRef, Message, MessageRef, OpId, ReadVerdict, Terms, WriteVerdict,
     },
     protocol::outbox::{Action, Outbox},
     protocol::request::{Outcome, Rejected, Request},
@@ -296,12 +296,7 @@ impl Machines {
                 acceptor::receive(from, slot, round, *request, cx);
             }
             Body::Deliver { op, writes } => self.hints.take_delivery(from, op, slot, writes, cx),
-            Body::Exchange(ask @ (Exchange::Rebuild { .. } | Exchange::Supplement { .. }))
-                if cx.holds(slot) && cx.layout_record.holders(slot).contains(&from) =>
-            {
-                self.rebuilds.page_requested(from, slot, &ask, cx);
-            }
-            Body::Exchange(ask) => self.comparer.asked(from, slot, ask, cx),
+            Body::Exchange(ask) => self.exchange(from, slot, ask, cx),
             Body::Rounds(steps) => self.gc.arrived(from, slot, steps, &mut self.hints, cx),
             Body::Count { op, ranges } => {
                 let keys = count_live(slot.cell(), &ranges, cx);
@@ -362,7 +357,7 @@ impl Machines {
             Body::DeliverAck { op, verdicts, credit_bytes } => {
                 self.hints.delivery_answered(from, op, &verdicts, credit_bytes, cx);
             }
-            Body::Exchange(answer) => self.exchange_answered(from, message.slot, answer, cx),
+            Body::Exchange(answer) => self.exchange(from, message.slot.unwrap_or(Slot::FIRST), answer, cx),
             Body::StaleEpoch { op } => {
                 self.layouts.peer_has_newer(from, message.epoch, cx);
                 if let Some(op) = op {
@@ -374,8 +369,7 @@ impl Machines {
             Body::NeedLayout { op: None } => {
                 let Some(slot) = message.slot else { return };
                 self.coordinator.proposer().owner_lags(slot, from, cx);
-                self.rebuilds.source_lags(slot, from, cx);
-                self.catch_up.owner_lags(slot, from, cx);
+                self.decline_lost(|fetch| (fetch.peer, fetch.slot) == (from, slot), cx);
             }
             Body::Behind => {
                 if let Some(slot) = message.slot {
@@ -407,12 +401,17 @@ impl Machines {
                 }
                 self.judge.askers.note(from, message.slot, cx.now.mono_ms);
                 let (wall_ms, report) = (cx.now.machine_ms, self.judge.report(cx));
-                cx.send(from, message.slot, 0, Body::Pong { sent_ms, wall_ms, report });
+                cx.send(
+                    from,
+                    message.slot,
+                    0,
+                    Body::Pong { sent_ms, wall_ms, leap_ms: cx.clocks.leap_ms, report },
+                );
             }
-            Body::Pong { sent_ms, wall_ms, report } => {
+            Body::Pong { sent_ms, wall_ms, leap_ms, report } => {
                 self.judge.waits.reported(from, report.waits);
                 if cx.config.shard == 0 {
-                    cx.out.pongs.push(Pong { from, sent_ms, heard_ms: cx.now.mono_ms, wall_ms });
+                    cx.out.pongs.push(Pong { from, sent_ms, heard_ms: cx.now.mono_ms, wall_ms, leap_ms });
                 }
             }
             _ => self.paxos_answer(from, message, cx),
@@ -462,36 +461,14 @@ impl Machines {
                 let Some(slot) = message.slot else { return };
                 self.coordinator.proposer().send_failed((slot, *round), peer, cx)
             }
-            Body::Exchange(Exchange::Rebuild { .. } | Exchange::Supplement { .. }) => {
-                self.rebuilds.peer_lost(peer, cx)
+            Body::Exchange(exchange) => {
+                message.slot.into_iter().for_each(|slot| self.exchange_unsent(peer, (slot, exchange), cx))
             }
-            Body::Exchange(ask) if self.gc.is_fetch(ask.session()) => self.gc.peer_lost(peer, cx),
-            Body::Exchange(ask) if !ask.is_answer() => self.comparer.peer_lost(peer, cx),
             Body::Snapshot { is_answer: false, round, .. } => self.snapshots.unsent(peer, *round),
             Body::Rounds(_) => self.gc.peer_lost(peer, cx),
             Body::Deliver { op, .. } if self.rebuilds.salvage_failed(*op, cx) => {}
             Body::Deliver { op, .. } => self.hints.delivery_failed(*op, peer, cx.now.mono_ms),
             _ => {}
-        }
-    }
-
-    /// Passes an answer to the state machine that has its session.
-    fn exchange_answered(
-        &mut self,
-        from: MemberNumber,
-        slot: Option<Slot>,
-        answer: Exchange,
-        cx: &mut Context<'_>,
-    ) {
-        let session = answer.session();
-        if self.rebuilds.is_rebuild_session(session) {
-            self.rebuilds.answered(from, answer, cx);
-        } else if self.catch_up.is_asked(session) {
-            self.catch_up.answered(from, answer, cx);
-        } else if self.gc.is_fetch(session) {
-            self.gc.fetch_answered(from, slot, answer, cx);
-        } else {
-            self.comparer.answered(from, slot, answer, cx);
         }
     }
 }

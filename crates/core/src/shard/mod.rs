@@ -27,6 +27,7 @@ mod messages;
 
 mod pubsub;
 mod reach;
+mod repair;
 mod requests;
 mod route;
 mod snapshots;
@@ -53,7 +54,7 @@ use crate::{
     local::replica::Parked,
     local::replica::Trees,
     local::replica::quota::Quotas,
-    local::replica::{Context, Load, ShardEnv},
+    local::replica::{Context, Load, Questions, ShardEnv},
     membership::gossip::{Gossip, GossipOut, Verdict},
     membership::layout_log::LayoutRecord,
     placement::layout::{Layout, RoutingMap},
@@ -64,6 +65,7 @@ use crate::{
     repair::anti_entropy::AntiEntropy,
     repair::catch_up::CatchUp,
     repair::gc::GarbageCollector,
+    repair::pull::PullServer,
     repair::rebuild::Rebuilds,
     requests::Coordinator,
     requests::drain::Drain,
@@ -97,6 +99,7 @@ pub struct Shard {
 struct Machines {
     coordinator: Coordinator,
     hints: Hints,
+    pulls: PullServer,
     rebuilds: Rebuilds,
     comparer: AntiEntropy,
     gc: GarbageCollector,
@@ -125,6 +128,7 @@ impl Shard {
             coordinator: Coordinator::new(starts, config.capacity.operations),
             hints: Hints::default(),
             received: Default::default(),
+            pulls: PullServer::default(),
             rebuilds: Rebuilds::default(),
             comparer: AntiEntropy::new(seed),
             gc: GarbageCollector::default(),
@@ -225,14 +229,18 @@ impl Shard {
             {
                 cx.out.actions.push(Action::ReserveHlc(reserved));
             }
+            cx.clock.follow_correction(cx.clocks.vouched_ms(now).is_some(), now);
             crate::local::replica::transfers::refill(cx);
             cx.shrink_scratch();
             machines.coordinator.begin_tick(cx);
+            machines.decline(Questions::close_overdue(cx), cx);
+            machines.pulls.serve_waiting(cx);
             machines.rebuilds.tick(cx);
             Trees::scrub(cx);
             if cx.config.anti_entropy {
                 machines.comparer.tick(&machines.hints, cx);
             }
+            machines.catch_up.tick(&mut machines.comparer, cx);
             machines.coordinator.tick(cx);
             machines.drain.tick(&mut machines.coordinator, cx);
             machines.hints.tick(cx);
@@ -247,9 +255,10 @@ impl Shard {
                 machines.sweep.tick(machines.coordinator.proposer(), cx);
                 machines.reclaimer.tick(machines.coordinator.proposer(), cx);
                 machines.active_expiry.tick(machines.coordinator.proposer(), cx);
+                let expired = || machines.gc.take_undecided();
+                machines.active_expiry.decide(expired, machines.coordinator.proposer(), cx);
                 machines.transactions.tick(cx);
             }
-            machines.catch_up.tick(&mut machines.gc, &mut machines.comparer, cx);
             machines.report_ready(cx);
         });
         self.tick_fitness(now, store, out);
@@ -272,7 +281,7 @@ impl Shard {
             self.input(now, store, out, |machines, cx| {
                 machines.coordinator.peer_lost(peer, cx);
                 machines.drain.peer_lost(peer);
-                machines.comparer.peer_lost(peer, cx);
+                machines.decline_lost(|fetch| fetch.peer == peer, cx);
                 machines.rebuilds.peer_lost(peer, cx);
                 machines.gc.peer_lost(peer, cx);
             });
@@ -530,13 +539,6 @@ impl Shard {
         peer == self.env.config.me || self.env.liveness.is_live(peer)
     }
 
-    /// Whether a member in this data centre answers much later than others, so that no write should wait for it. Servers
-    /// in other data centres may only have a narrow link.
-    pub fn is_left_behind(&self, peer: MemberNumber, now: Now) -> bool {
-        let (layout, me) = (self.env.layout_record.layout(), self.env.config.me);
-        self.env.liveness.is_late(peer, now) && layout.dc(peer) == layout.dc(me)
-    }
-
     /// Whether the clock of a member is wrong, so that others should coordinate. The member may be this server.
     pub fn is_clock_wrong(&self, member: MemberNumber) -> bool {
         self.env.clocks.is_wrong(member, self.env.config.me)
@@ -559,6 +561,7 @@ impl Shard {
             || self.env.replica.leases.has_work(now.mono_ms)
             || self.env.replica.has_transactions()
             || rebuilds.has_work()
+            || self.machines.pulls.has_work()
             || self.machines.reclaimer.has_work()
             || self.machines.active_expiry.has_work()
             || self.machines.snapshots.has_work()

@@ -3,7 +3,8 @@
 use super::Shard;
 use crate::{
     base::ids::MemberNumber,
-    protocol::{message::Body, outbox::Outbox},
+    local::replica::quorum::are_enough,
+    protocol::{message::Body, outbox::Outbox, request::Need},
     records::{slot::Slot, storage::Storage},
     time::hlc::Now,
 };
@@ -20,6 +21,15 @@ impl Shard {
     /// Whether messages pass in both directions between this server and a member, which may be this server.
     pub fn reaches(&self, member: MemberNumber, now: Now) -> bool {
         self.is_live(member) && !self.env.liveness.is_deaf(member, now)
+    }
+
+    /// Whether a request needs the answer of one of these peers: its level can be met with them, and not without.
+    pub fn needs_any(&self, peers: &[MemberNumber], slot: Slot, need: Need) -> bool {
+        let is_met_without = |absent: &[MemberNumber]| {
+            let counts = |owner| self.is_live(owner) && !absent.contains(&owner);
+            are_enough(self.layout(), slot, need, self.env.config.me, counts)
+        };
+        !is_met_without(peers) && is_met_without(&[])
     }
 
     /// This shard has got no input for so long, because it was in a long step or did not run.

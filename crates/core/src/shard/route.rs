@@ -14,7 +14,9 @@ use crate::{
     local::replica::quota::Quotas,
     local::replica::{Context, Current, LookupResult, refusal},
     operations::Origin,
-    protocol::message::{BatchAnswer, Body, Delivered, ReadVerdict, RepairVerdict, Terms, WriteVerdict},
+    protocol::message::{
+        Asker, BatchAnswer, Body, Delivered, ReadVerdict, RepairVerdict, Terms, WriteVerdict,
+    },
     protocol::outbox::Event,
     protocol::request::{Outcome, Rejected},
     protocol::task::{HintTask, Requester, Step, Task, Waiter},
@@ -54,7 +56,7 @@ impl Machines {
                         (None, Some(task)) => self.refuse(slot, task, LoadError::Io, cx),
                     }
                 }
-                Step::Joined(slot) => self.comparer.note_join(slot),
+                Step::Joined(slot) => self.pulls.note_repair(slot, cx),
                 Step::Expires(slot, key, end) => self.gc.note_expiry(slot, key, end, cx),
                 Step::NearExpiry(ticket, read) => self.expiries.begin_sharded(ticket, *read, cx),
                 Step::Collects(slot, collect) => self.gc.collect_candidates(slot, collect),
@@ -83,7 +85,6 @@ impl Machines {
                 Step::ForwardRead(op) => self.coordinator.forward_read(op, cx),
                 Step::AttemptEnded(key) => TransactionFinder::finish_if_due(key, cx),
                 Step::Behind(slot) => self.comparer.slot_behind(slot, cx),
-                Step::CaughtUp(slot, from, outcome) => self.catch_up.fetched(slot, from, outcome, cx),
             }
         }
     }
@@ -148,9 +149,12 @@ impl Machines {
         cx: &mut Context<'_>,
     ) {
         match task {
-            Task::Exchange(task) => self.comparer.run(slot, key, *task, current, cx),
-            Task::Rebuild(task) => self.rebuilds.run(slot, &key, *task, current, cx),
-            Task::Gc(task) => self.gc.run(slot, &key, *task, current, cx),
+            Task::Fetch(fetch) => self.fetches(fetch.0.asker).run(fetch.0, fetch.1, Ok(current), cx),
+            Task::Serve(number) => self.pulls.looked_up(number, Some((key, current.encoded)), cx),
+            Task::JoinBuffered(attempt, write) => {
+                self.rebuilds.join_buffered(slot, attempt, &write, current, cx)
+            }
+            Task::Collect => self.gc.collect_record(slot, &key, &current, cx),
             Task::Mint(op) => self.coordinator.mint_write(op, slot, key, current, cx),
             Task::MintAsStandIn(op) => self.coordinator.mint_as_stand_in(op, slot, key, &current, cx),
             Task::Read(op) => {
@@ -202,9 +206,9 @@ impl Machines {
         }
         let (me, about) = (cx.config.me, Some(slot));
         match task {
-            Task::Exchange(task) => self.comparer.refused(slot, *task, error, cx),
-            Task::Rebuild(task) => self.rebuilds.refused(slot, *task, cx),
-            Task::Gc(task) => self.gc.refused(*task, error, cx),
+            Task::Fetch(fetch) => self.fetches(fetch.0.asker).run(fetch.0, fetch.1, Err(error), cx),
+            Task::Serve(number) => self.pulls.looked_up(number, None, cx),
+            Task::JoinBuffered(attempt, _) => self.rebuilds.join_refused(slot, attempt, cx),
             Task::Mint(op) | Task::MintAsStandIn(op) => self.coordinator.write_rejected(op, error.into(), cx),
             Task::DeletePlainly(op) => self.coordinator.finish(op, Outcome::Rejected(error.into()), cx),
             Task::Read(op) => self.coordinator.reads().read_refused(op, me, error.into(), cx),
@@ -232,7 +236,7 @@ impl Machines {
             Task::Load(key) => loaded(slot, key, Err(error), cx),
             // No operation waits for these.
             Task::ReadRepair(None, _) | Task::TakeRepair(_, None, _) => {}
-            Task::SendOwnRecord(..) => {}
+            Task::SendOwnRecord(..) | Task::Collect => {}
         }
     }
 
@@ -256,6 +260,7 @@ impl Machines {
             HintTask::AnswerRead(requester) => self.hints.answer_read(requester, &at, cx),
             HintTask::Delivered(dot, target) => self.hints.delivered(&at, dot, target, cx),
             HintTask::Retarget => self.hints.retarget(&at, cx),
+            HintTask::Free => self.hints.free(&at, cx),
             HintTask::Buffer(task) => self.rebuilds.buffer_task(slot, task, Some(&at), &mut self.hints, cx),
         }
     }
@@ -271,7 +276,7 @@ impl Machines {
             }
             HintTask::Buffer(task) => self.rebuilds.buffer_task(slot, task, None, &mut self.hints, cx),
             // These tasks are tried again with the next pass over the slot.
-            HintTask::Delivered(..) | HintTask::Retarget => {}
+            HintTask::Delivered(..) | HintTask::Retarget | HintTask::Free => {}
         }
     }
 
@@ -279,7 +284,6 @@ impl Machines {
     pub(super) fn paged(&mut self, page: Page, cx: &mut Context<'_>) {
         let _taken = self.hints.hints_read(&page, cx)
             || self.rebuilds.take_local_page(&page, cx)
-            || self.rebuilds.send_served_page(&page, cx)
             || Trees::counted_page(&page, cx)
             || self.gc.swept_page(&page, cx)
             || self.sweep.paged(&page, self.coordinator.proposer(), cx)
@@ -289,7 +293,7 @@ impl Machines {
             || self.transactions.paged(&page, cx)
             || Quotas::searched_page(&page, cx)
             || self.lister.listed_page(&page, cx)
-            || self.comparer.listed_page(page, cx);
+            || self.pulls.paged(&page, cx);
     }
 
     /// Continues everything that waited for a log position that is now on disk.
@@ -328,5 +332,6 @@ impl Machines {
 
 /// Whether a task must not run because this server's copy of the slot is incomplete.
 fn is_withheld(slot: Slot, task: &Task, cx: &Context<'_>) -> bool {
-    cx.withholds(slot) && !matches!(task, Task::Rebuild(_))
+    let rebuilds = || matches!(task, Task::Fetch(it) if it.0.asker == Asker::Rebuild);
+    cx.withholds(slot) && !matches!(task, Task::JoinBuffered(..)) && !rebuilds()
 }

@@ -7,6 +7,7 @@ use crate::{
     consensus::proposer::{AttachedStats, SlotCheckStats},
     local::hints::{HintStats, HintsFor},
     local::replica::SlowPathStats,
+    protocol::message::Asker,
     protocol::message::Fitness,
     records::slot::Slot,
     repair::anti_entropy::AntiEntropyStats,
@@ -64,8 +65,6 @@ impl Shard {
     pub fn stats(&self) -> ShardStats {
         let Machines { coordinator, hints, rebuilds, comparer, gc, .. } = &self.machines;
         let (shared_reads, hedged) = coordinator.coalesced_and_hedged();
-        let mut exchange = comparer.stats(&self.env.replica);
-        exchange.sent_bytes += gc.sent_bytes();
         ShardStats {
             operations: coordinator.len(),
             loading: self.env.replica.parked(),
@@ -85,8 +84,11 @@ impl Shard {
             namespace_reads: self.env.replica.leases.stats,
             batches: coordinator.paxos.decided,
             hints: hints.stats(),
-            exchange,
-            rebuild: rebuilds.stats(),
+            exchange: comparer.stats(&self.env.replica),
+            rebuild: RebuildStats {
+                bytes_awaited: self.env.replica.questions.awaited_bytes(Asker::Rebuild),
+                ..rebuilds.stats()
+            },
             collect: gc.stats(),
             slots_to_copy: rebuilds.slots_to_copy(self.env.config.me, &self.env.layout_record),
             slots_behind: self.machines.catch_up.left() as u64,

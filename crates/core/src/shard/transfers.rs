@@ -1,6 +1,7 @@
 //! What steers the [scheduler of background transfers](crate::base::transfers) from outside.
 
 use super::Shard;
+use crate::base::rate_limit::RateLimit;
 
 impl Shard {
     /// A request of a client has ended after this long. Background transfers slow down when that rises.
@@ -21,6 +22,6 @@ impl Shard {
 
     /// Limits how many bytes per second this shard fetches for layout changes. 0 pauses the copying.
     pub fn limit_copies(&mut self, bytes_per_s: Option<u64>) {
-        self.machines.rebuilds.limit_copies(bytes_per_s);
+        self.env.replica.questions.moves = RateLimit::new(bytes_per_s);
     }
 }

@@ -1,8 +1,10 @@
 //! The hybrid logical clock of one shard. It never goes back, never passes its reservation on disk, and ignores
 //! timestamps of other servers that are too far ahead.
+//!
+//! Ballots and promises rely on that. The times of writes do not, so they follow wall clocks that are set far back (rule R141).
 
 use crate::{
-    limits::{CLOCK_SKEW_MS, HLC_MARGIN_MS, HLC_RESERVE_MS},
+    limits::{CLOCK_AHEAD_MS, CLOCK_SKEW_MS, HLC_MARGIN_MS, HLC_RESERVE_MS},
     time::hlc::{Hlc, Now},
 };
 
@@ -16,12 +18,14 @@ pub(crate) struct Clock {
     /// This process has made a reservation, which it does only when its wall clock has been compared with others. From
     /// then on a leap of the wall clock beyond the reservation is not followed until a new reservation is on disk.
     follows: bool,
+    /// While `last` is far ahead of the wall clock: the latest time for a write, which is near the wall clock.
+    corrected: Option<Hlc>,
 }
 
 impl Clock {
     /// Gives out times above `floor`, up to `reserved`.
     pub(crate) fn new(floor: Hlc, reserved: Hlc) -> Clock {
-        Clock { last: floor, reserved, asked: reserved, needed: Hlc::ZERO, follows: false }
+        Clock { last: floor, reserved, asked: reserved, needed: Hlc::ZERO, follows: false, corrected: None }
     }
 
     /// The time to put on a message. It may be given out again.
@@ -29,9 +33,38 @@ impl Clock {
         self.last.max(Hlc::from_wall_ms(now.wall_ms))
     }
 
-    /// A time above all that this clock has given out for writes; `None` if none is reserved. If the wall clock leaps
+    /// How far this clock is ahead of the wall clock, in milliseconds.
+    pub(crate) fn lead_ms(&self, now: Now) -> u64 {
+        self.last.wall_ms().saturating_sub(now.wall_ms)
+    }
+
+    /// Time passed. `is_vouched`: other clocks confirm the wall clock.
+    pub(crate) fn follow_correction(&mut self, is_vouched: bool, now: Now) {
+        let is_ahead = |time: Hlc| time.wall_ms() > now.wall_ms + CLOCK_AHEAD_MS;
+        if !is_ahead(self.last) {
+            self.corrected = None;
+        } else if is_vouched && self.corrected.is_none_or(is_ahead) {
+            self.corrected = Some(Hlc::from_wall_ms(now.wall_ms));
+        }
+    }
+
+    /// Like [`Clock::read`], but near the wall clock after a correction.
+    pub(crate) fn present(&self, now: Now) -> Hlc {
+        self.corrected.unwrap_or(self.last).max(Hlc::from_wall_ms(now.wall_ms))
+    }
+
+    /// Raises a minted time to one that stand-ins accept, whatever they have promised before a correction.
+    pub(crate) fn uncorrected(&self, minted: Hlc) -> Hlc {
+        minted.max(self.last)
+    }
+
+    /// A time for a write, above all earlier ones since the last correction; `None` if none is reserved. If the wall clock leaps
     /// beyond the reservation, times continue below it until a new one is on disk, so that writes need not wait.
     pub(crate) fn mint(&mut self, now: Now) -> Option<Hlc> {
+        if self.corrected.is_some() && self.present(now).next() < self.last {
+            self.corrected = Some(self.present(now).next());
+            return self.corrected;
+        }
         self.last = self.next(now)?;
         Some(self.last)
     }
@@ -56,6 +89,11 @@ impl Clock {
     /// clocks have leapt beyond the reservation: then writes would have to wait for a new one.
     pub(crate) fn observe(&mut self, time: Hlc, now: Now) -> bool {
         if time <= self.last {
+            if let Some(corrected) = &mut self.corrected
+                && time.wall_ms() <= now.wall_ms + CLOCK_SKEW_MS
+            {
+                *corrected = time.max(*corrected);
+            }
             return true;
         }
         let leaps = self.follows && time > self.reserved;
@@ -82,7 +120,7 @@ impl Clock {
     /// The latest time below which a stand-in may promise to create and accept no writes. A process that starts later derives the promise
     /// from the reservation that it finds on disk.
     pub(crate) fn promisable(&self, now: Now) -> Hlc {
-        self.read(now).min(promisable(self.reserved))
+        self.present(now).min(promisable(self.reserved))
     }
 
     /// Whether the clock of the next process begins above this time.
@@ -140,6 +178,24 @@ mod tests {
         let first = clock.mint(at(1_000)).unwrap();
         let second = clock.mint(at(500)).unwrap();
         assert!(second > first);
+    }
+
+    #[test]
+    fn only_the_times_of_writes_follow_a_correction_that_others_vouch_for() {
+        let (ahead, now) = (Hlc::from_wall_ms(3_600_000), at(1_000));
+        let mut clock = Clock::new(ahead, Hlc::from_wall_ms(4_000_000));
+        clock.follow_correction(false, now);
+        assert!(clock.mint(now).unwrap() > ahead);
+        clock.follow_correction(true, now);
+        let (first, second) = (clock.mint(now).unwrap(), clock.mint(now).unwrap());
+        assert!(first < second && second.wall_ms() == 1_000 && clock.promisable(now) <= second);
+        assert!(clock.read(now) > ahead && clock.uncorrected(second) > ahead);
+        assert!(
+            clock.mint(at(3_700_000)).unwrap() > ahead,
+            "the wall clock leaps again before the next tick"
+        );
+        clock.follow_correction(true, at(3_700_000));
+        assert_eq!(clock.present(now), clock.read(now));
     }
 
     #[test]

@@ -17,10 +17,10 @@
 use crate::{
     base::{ids::MemberNumber, small_map::SmallMap},
     limits::{
-        CLOCK_JUDGE_MS, CLOCK_LEAP_REST_MS, CLOCK_MEMORY_MS, CLOCK_PATIENCE_MS, CLOCK_SETTLE_MS,
-        CLOCK_SKEW_MS, CLOCK_TRIP_MS,
+        CLOCK_AHEAD_MS, CLOCK_JUDGE_MS, CLOCK_LEAP_REST_MS, CLOCK_MEMORY_MS, CLOCK_PATIENCE_MS,
+        CLOCK_SETTLE_MS, CLOCK_SKEW_MS, CLOCK_TRIP_MS,
     },
-    time::hlc::Now,
+    time::hlc::{Hlc, Now},
 };
 use alloc::vec::Vec;
 
@@ -40,6 +40,8 @@ pub struct Pong {
     pub heard_ms: u64,
     /// What the other machine's wall clock showed in between.
     pub wall_ms: u64,
+    /// The other server's [`Judgement::leap_ms`].
+    pub leap_ms: u64,
 }
 
 /// How this server's wall clock compares with those of the others.
@@ -66,14 +68,27 @@ pub struct Judgement {
     /// The effective time has jumped forward within [`CLOCK_LEAP_REST_MS`]. GC pauses meanwhile: if the jump was a mistake, the values that
     /// it made expire are still there when the clocks are set back, unless a command has found them expired.
     pub leapt: bool,
+    /// By how many milliseconds it has jumped, or 0.
+    pub leap_ms: u64,
+    /// The largest leap that this server or a peer has seen. A process that has started since knows of none itself.
+    pub known_leap_ms: u64,
+    /// About how far the effective time is ahead of the monotonic clock, in milliseconds. `None`: that rests on one machine's clock (rule R140).
+    pub vouched_ahead_ms: Option<i64>,
     /// How far the effective time may be ahead of the true time, in milliseconds. 0 once a majority has agreed on a time.
     pub doubt_ms: u64,
 }
 
 impl Judgement {
     /// That of a process that has measured no clock yet.
-    pub const UNKNOWN: Judgement =
-        Judgement { standing: Standing::Unknown, wrong: Vec::new(), leapt: false, doubt_ms: u64::MAX };
+    pub const UNKNOWN: Judgement = Judgement {
+        standing: Standing::Unknown,
+        wrong: Vec::new(),
+        leapt: false,
+        leap_ms: 0,
+        known_leap_ms: 0,
+        vouched_ahead_ms: None,
+        doubt_ms: u64::MAX,
+    };
 
     /// Whether this server forwards requests to servers whose clocks are right.
     pub(crate) fn defers_to_peers(&self) -> bool {
@@ -86,6 +101,21 @@ impl Judgement {
             true => self.standing == Standing::Wrong,
             false => self.wrong.contains(&member),
         }
+    }
+
+    /// A wall-clock time that has passed even if one clock is wrong.
+    pub(crate) fn vouched_ms(&self, now: Now) -> Option<u64> {
+        // A shard may see a leap of the time before it gets the judgement about that leap.
+        let judged_ms = wall_ms(now.mono_ms, self.vouched_ahead_ms?);
+        Some(now.wall_ms.min(judged_ms))
+    }
+
+    /// The time by which a value has expired even if the last leap was a mistake. One that was written after the leap has lived its time.
+    pub(crate) fn certain_ms(&self, written: Hlc, now: Now) -> Option<u64> {
+        let vouched_ms = self.vouched_ms(now)?;
+        let unleapt_ms = vouched_ms.saturating_sub(self.known_leap_ms);
+        let after_leap = unleapt_ms + CLOCK_AHEAD_MS..vouched_ms + CLOCK_AHEAD_MS;
+        Some(if after_leap.contains(&written.wall_ms()) { vouched_ms } else { unleapt_ms })
     }
 
     /// Whether this server may coordinate GC rounds, which need a time that can be relied upon.
@@ -124,6 +154,7 @@ impl Interval {
 struct Measured {
     span: Interval,
     heard_ms: u64,
+    leap_ms: u64,
 }
 
 /// Measures and judges the clocks. One for each process.
@@ -140,7 +171,8 @@ pub struct Timekeeper {
     judged_ms: u64,
     /// When the machine's wall clock last stepped, in monotonic milliseconds.
     stepped_ms: Option<u64>,
-    leapt_ms: Option<u64>,
+    /// When the effective time last jumped forward, in monotonic milliseconds.
+    leapt_ms: u64,
     /// A majority has agreed on a time since the start.
     is_confirmed: bool,
     judgement: Judgement,
@@ -158,7 +190,7 @@ impl Timekeeper {
             began_ms: None,
             judged_ms: mono_ms,
             stepped_ms: None,
-            leapt_ms: None,
+            leapt_ms: 0,
             is_confirmed: false,
             judgement: Judgement::UNKNOWN,
         }
@@ -192,7 +224,7 @@ impl Timekeeper {
 
     /// A peer has answered a ping with a reading of its wall clock.
     pub fn on_pong(&mut self, pong: Pong) {
-        let Pong { from, sent_ms, heard_ms, wall_ms } = pong;
+        let Pong { from, sent_ms, heard_ms, wall_ms, leap_ms } = pong;
         if heard_ms.checked_sub(sent_ms).is_none_or(|trip_ms| trip_ms > CLOCK_TRIP_MS) {
             return;
         }
@@ -201,7 +233,7 @@ impl Timekeeper {
         // The overlap of both measurements is more precise. If there is none, the clock has stepped.
         let before = self.clocks.get(&from).filter(|clock| is_fresh(clock, heard_ms));
         let span = before.and_then(|clock| clock.span.common(new)).unwrap_or(new);
-        self.clocks.insert(from, Measured { span, heard_ms });
+        self.clocks.insert(from, Measured { span, heard_ms, leap_ms });
     }
 
     /// Time passed. `others` are the other members of the layout, `None` while there is no layout. Returns whether the
@@ -228,13 +260,23 @@ impl Timekeeper {
             // Perhaps all clocks are being set, or all machines were suspended. The next pongs will show that.
             return false;
         }
-        let before_ms = self.ahead_ms;
+        let (before_ms, was_confirmed) = (self.ahead_ms, self.is_confirmed);
         let (standing, wrong) = self.judge(now.mono_ms);
-        if !unknown && self.ahead_ms - before_ms > CLOCK_SKEW_MS as i64 {
-            self.leapt_ms = Some(now.mono_ms);
-        }
-        let leapt = self.leapt_ms.is_some_and(|leapt_ms| now.mono_ms < leapt_ms + CLOCK_LEAP_REST_MS);
-        let judgement = Judgement { standing, wrong, leapt, doubt_ms: self.doubt_ms() };
+        // A server that had no majority's time before only learns the right one.
+        let leap_ms = self.leap_ms(if was_confirmed { self.ahead_ms - before_ms } else { 0 }, now.mono_ms);
+        let is_vouched = matches!(standing, Standing::Right | Standing::Wrong) && self.is_vouched();
+        // It stays while it is near, so that the judgement does not change with each measurement.
+        let kept_ms = self.judgement.vouched_ahead_ms.filter(|it| (it - self.ahead_ms).abs() <= MARGIN_MS);
+        let vouched_ahead_ms = is_vouched.then(|| kept_ms.unwrap_or(self.ahead_ms));
+        let judgement = Judgement {
+            standing,
+            wrong,
+            leapt: leap_ms > 0,
+            leap_ms,
+            known_leap_ms: self.clocks.iter().map(|(_, clock)| clock.leap_ms).fold(leap_ms, u64::max),
+            vouched_ahead_ms,
+            doubt_ms: self.doubt_ms(),
+        };
         let news = judgement != self.judgement;
         self.judgement = judgement;
         news
@@ -268,6 +310,25 @@ impl Timekeeper {
             self.ahead_ms = nearest.middle();
         }
         (Standing::Wrong, wrong)
+    }
+
+    /// What is left of the recent leaps after the effective time has moved by `step_ms`. A step back undoes them.
+    fn leap_ms(&mut self, step_ms: i64, mono_ms: u64) -> u64 {
+        let leap_ms = if mono_ms < self.leapt_ms + CLOCK_LEAP_REST_MS { self.judgement.leap_ms } else { 0 };
+        if step_ms.unsigned_abs() <= CLOCK_SKEW_MS {
+            return leap_ms;
+        }
+        if step_ms > 0 {
+            self.leapt_ms = mono_ms;
+        }
+        Some(leap_ms.saturating_add_signed(step_ms)).filter(|left_ms| *left_ms > CLOCK_SKEW_MS).unwrap_or(0)
+    }
+
+    /// Whether two machines show the effective time now, and a majority has agreed before.
+    fn is_vouched(&self) -> bool {
+        let spans = self.clocks.iter().map(|(_, clock)| clock.span).chain([Interval::at(self.own_ms)]);
+        let agreeing = spans.filter(|span| distance(*span, self.ahead_ms) <= CLOCK_SKEW_MS as i64).count();
+        agreeing >= self.members.min(2) && self.is_confirmed
     }
 
     /// The lead over the slowest known clock. It is rounded, so that the judgement does not change with each measurement.

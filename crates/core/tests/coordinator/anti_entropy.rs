@@ -2,6 +2,7 @@
 
 mod cost;
 
+use crate::exchanges::has_records;
 use crate::{
     cluster::{Cluster, kinds::is_write, level},
     gc::{MAJORITY, away, back, set},
@@ -18,7 +19,6 @@ use clockwise_core::{
     protocol::request::{Basis, Op},
     records::storage::{Mutation, Storage},
     records::{counts::HiddenCounts, slot::Slot, tree, version::SlotMeta},
-    repair::anti_entropy::Exchange,
     time::hlc::Hlc,
 };
 
@@ -110,9 +110,7 @@ fn the_oldest_write_that_a_server_may_lack_has_an_age() {
     assert!(oldest_lacks(&cluster).iter().all(|age| *age > 60_000), "{:?}", oldest_lacks(&cluster));
     // The server is back, but the records that it lacks do not arrive.
     back(&mut cluster, 3);
-    cluster.lost = Some(|_, body| {
-        matches!(body, Body::Exchange(Exchange::Records { .. } | Exchange::NewerRecords { .. }))
-    });
+    cluster.lost = Some(|_, body| has_records(body));
     cluster.pass_with_disks(10 * ROUND_MS);
     assert!(oldest_lacks(&cluster)[2] >= cluster.mono_ms - written_ms, "{:?}", oldest_lacks(&cluster));
     cluster.lost = None;
@@ -140,7 +138,7 @@ fn a_backlog_stays_until_the_records_have_arrived() {
     away(&mut cluster, 3);
     set(&mut cluster, 1, "key", "value");
     cluster.pass_with_disks(3_000);
-    cluster.lost = Some(|_, body| matches!(body, Body::Exchange(Exchange::NewerRecords { .. })));
+    cluster.lost = Some(|_, body| has_records(body));
     back(&mut cluster, 3);
     cluster.pass_with_disks(100);
     assert_eq!(behind(&cluster), [false, false, true]);
@@ -162,9 +160,7 @@ fn a_stalled_resync_reports_its_backlog_until_the_records_have_arrived() {
     away(&mut cluster, 3);
     set(&mut cluster, 1, "key", "value");
     cluster.pass_with_disks(3_000);
-    cluster.lost = Some(|_, body| {
-        matches!(body, Body::Exchange(Exchange::Records { .. } | Exchange::NewerRecords { .. }))
-    });
+    cluster.lost = Some(|_, body| has_records(body));
     back(&mut cluster, 3);
     cluster.pass_with_disks(12 * ROUND_MS);
     assert!(report(&cluster).fitness.name() == "fit" && report(&cluster).backlog_slots > 0);

@@ -1,5 +1,6 @@
 //! Transfers at the real sizes of lists and pages, and their audit (rule R105): a bug in a transfer is reported, and loses nothing.
 
+use crate::exchanges::asks_roots;
 use crate::{
     cluster::Cluster,
     gc::{COLLECTED_MS, away, back, delete, held, set},
@@ -8,7 +9,7 @@ use crate::{
 use clockwise_core::{
     bug::Bug,
     limits::{CELLS, EXCHANGE_KEYS, REBUILD_FEW_RECORDS, REBUILD_RECORDS, REBUILD_TIMEOUT_MS},
-    protocol::message::{Body, Exchange},
+    protocol::message::Body,
     protocol::outbox::Event,
     records::storage::{Mutation, Refusal, Storage},
     records::{slot::Slot, tree::Sum},
@@ -93,7 +94,7 @@ fn gate_a_move_ends_only_when_the_new_owner_has_all_keys() {
 fn missed_deletes(bug: Bug, large_slot_keys: u64, keys: usize, deleted: usize) -> Cluster {
     let mut cluster = Cluster::new(3, 3, bug);
     cluster.collect_large(large_slot_keys, bug);
-    cluster.lost = Some(|_, body| matches!(body, Body::Exchange(Exchange::Roots { .. }) | Body::Behind));
+    cluster.lost = Some(|_, body| asks_roots(body) || *body == Body::Behind);
     shorten_pages(&mut cluster);
     (0..keys).for_each(|number| set(&mut cluster, 1, &key(number), "v"));
     cluster.pass_with_disks(1_100);
@@ -254,7 +255,11 @@ fn lookups_that_outlast_the_timeout_do_not_end_a_source() {
     cluster.servers[0].store.flush();
     assert!(cluster.load(3));
     cluster.pass(REBUILD_TIMEOUT_MS + 20);
-    assert_eq!(cluster.servers[0].store.jobs.len(), PAGE, "the lookups for the first page of server 3");
+    assert_eq!(
+        cluster.servers[0].store.jobs.len(),
+        EXCHANGE_KEYS.real / 4,
+        "the lookups for the first page of server 3"
+    );
     cluster.pass_with_disks(1_000);
     assert_eq!(ending(&cluster, is_rebuilt(&cluster), held(&cluster)[0] == PAGE + 10), Ending::Right);
 }
@@ -284,11 +289,11 @@ fn a_complete_source_sends_long_pages() {
     assert_eq!(finish(&mut cluster), Ending::Right);
 }
 
-/// Rule R110. The write that only the second source has is recent, or older than what that source sends first.
+/// The write that only the second source has is recent, or older than what that source sends first.
 #[test]
 fn the_second_source_sends_what_the_first_one_lacks() {
     const KEYS: usize = PAGE + 9;
-    for (age_ms, expected) in [(1_000, KEYS + 1), (4_000, 2 * KEYS)] {
+    for age_ms in [1_000, 4_000] {
         let mut cluster = Cluster::new(3, 3, Bug::None);
         (0..KEYS).for_each(|number| set(&mut cluster, 2, &key(number), "v"));
         cluster.pass_with_disks(4_000);
@@ -300,7 +305,7 @@ fn the_second_source_sends_what_the_first_one_lacks() {
         cluster.pass_with_disks(1_000);
         assert!(is_rebuilt(&cluster) && !has_event(&cluster));
         assert_eq!(cluster.servers[0].store.records(), cluster.servers[2].store.records());
-        assert_eq!(fetched(&cluster), expected);
+        assert_eq!(fetched(&cluster), KEYS + 1);
     }
 }
 

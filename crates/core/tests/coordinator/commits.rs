@@ -8,11 +8,12 @@ use super::{
     values,
 };
 use crate::cluster::kinds::{is_commit, is_proposal, is_short_commit};
+use crate::exchanges::{answer_in, asking, pull};
 use bytes::Bytes;
 use clockwise_core::{
     base::ids::{Epoch, MemberNumber},
     bug::Bug,
-    protocol::message::{BatchRequest, Body, Exchange, Message, Watermarks},
+    protocol::message::{Answer, Asker, BatchRequest, Body, Declined, Filter, Message},
     protocol::request::{Basis, Level, Op, Outcome},
     records::{slot::Slot, storage::Storage, version::Record},
     shard::LinkState,
@@ -297,14 +298,13 @@ fn a_plain_write_wins_over_an_answered_delete_that_only_its_coordinator_holds() 
 fn an_owner_that_misses_a_commit_serves_no_rebuild() {
     let (mut cluster, [first, second, third]) = start(Bug::None);
     let is_busy = |cluster: &mut Cluster| {
-        let ask = Exchange::Rebuild { session: 1, watermarks: Watermarks::default(), after: None };
-        let (slot, body) = (Some(Slot::of(b"k")), Body::Exchange(ask));
+        let (slot, body) = (Some(Slot::of(b"k")), asking(Asker::Rebuild, pull(Filter::All, None)));
         let message = Message { epoch: Epoch(1), deadline_ms: 0, time: Hlc(1), slot, body };
         cluster.with(third, |shard, now, store, out| {
             shard.on_message(MemberNumber(second), message, now, store, out);
             shard.on_tick(now, store, out);
         });
-        !cluster.hold(|body| matches!(body, Body::Exchange(Exchange::Busy { .. }))).is_empty()
+        !cluster.hold(|body| answer_in(body) == Some(&Answer::Declined(Declined::Busy))).is_empty()
     };
     assert_eq!(without_commit(&mut cluster, first, change("+1")).len(), 2);
     cluster.pass(300);

@@ -333,7 +333,7 @@ fn delivered_bytes(sent: &[Sent]) -> usize {
     });
     let value = |write: &Write| match &write.payload {
         Payload::Value { bytes, .. } => bytes.len(),
-        Payload::Delete => 0,
+        Payload::Freed { .. } | Payload::Delete => 0,
     };
     writes.map(|write| write.key.len() + value(write)).sum()
 }

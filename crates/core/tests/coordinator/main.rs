@@ -13,6 +13,7 @@ mod defaults;
 mod deferred;
 mod doubts;
 mod epochs;
+mod exchanges;
 mod far;
 mod fast_operations;
 mod fast_reads;

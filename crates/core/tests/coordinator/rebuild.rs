@@ -1,6 +1,7 @@
 //! A damaged slot on a cluster without delay or loss: it is salvaged and rebuilt, and some requests are refused
 //! meanwhile.
 
+use crate::exchanges::{answer_in, asking, pull};
 use crate::{
     cluster::{BLIND, Cluster, Sent, level, plain},
     gc::{MAJORITY, set},
@@ -10,13 +11,13 @@ use clockwise_core::{
     base::ids::{Actor, Dot, Epoch, MemberNumber},
     bug::Bug,
     limits::{DELIVERED_WRITES, EXCHANGE_BYTES, HEDGE_MS, REBUILD_REST_MS, SALVAGE_PATIENCE_MS},
+    protocol::message::{Answer, Asker, Declined, Filter, Question},
     protocol::message::{Body, ListEnd, Message, OpId, Terms, Watermarks, WriteVerdict},
     protocol::outbox::{Event, Outbox},
     protocol::request::{Basis, Level, Op, Outcome},
     records::slot::Slot,
     records::storage::{Mutation, Storage},
     records::version::{DotSet, Kind, Payload, SlotMeta, SlotState, Write},
-    repair::anti_entropy::Exchange,
     shard::{Capacity, LinkState},
     time::hlc::Hlc,
 };
@@ -446,18 +447,17 @@ fn a_damaged_piece_of_a_buffer_does_not_hide_the_rest_of_it() {
     cluster.servers[1].store.damage(slot().hints(), b"{tag}007");
     let (mut sent, mut after) = (0, None);
     loop {
-        let body = Body::Exchange(Exchange::Rebuild { session: 5, watermarks: Watermarks::default(), after });
+        let body = asking(Asker::Rebuild, pull(Filter::Buffer, after));
         let ask = Message { epoch: Epoch(1), deadline_ms: 0, time: Hlc(1), slot: Some(slot()), body };
         cluster.with(2, |shard, now, store, out| shard.on_message(MemberNumber(1), ask, now, store, out));
         while cluster.load(2) {}
-        let mut answers = cluster.hold(|body| matches!(body, Body::Exchange(Exchange::Buffered { .. })));
-        let Some((.., Message { body: Body::Exchange(Exchange::Buffered { writes, end, .. }), .. })) =
-            answers.pop()
+        let answers = cluster.hold(|body| answer_in(body).is_some());
+        let Some(Answer::Page(page)) = answers.last().and_then(|(.., message)| answer_in(&message.body))
         else {
             panic!("s2 sends its buffer");
         };
-        sent += writes.len();
-        let ListEnd::More(last) = end else { break };
+        sent += page.records.len();
+        let ListEnd::More(last) = page.end.clone() else { break };
         after = Some(last);
     }
     assert_eq!(sent, 299);
@@ -493,19 +493,17 @@ fn a_slot_that_is_being_rebuilt_is_not_compared_and_sends_nothing() {
         cut(&mut cluster, 1, 3);
         damaged(&mut cluster, 1);
         cluster.pass_with_disks(REBUILD_REST_MS);
-        let session = 5;
         let ask = |ask| Message {
             epoch: Epoch(1),
             deadline_ms: 0,
             time: Hlc(1),
             slot: Some(slot()),
-            body: Body::Exchange(ask),
+            body: asking(Asker::AntiEntropy, ask),
         };
-        let watermarks = clockwise_core::repair::anti_entropy::Watermarks::default();
         for question in [
-            Exchange::Sums { session, watermarks, watch: false },
-            Exchange::Keys { session, names: Vec::new(), after: None, above: None },
-            Exchange::Want { session, watermarks, keys: vec![Bytes::from_static(b"{tag}a")] },
+            Question::Sums(Watermarks::default()),
+            pull(Filter::Sums { names: Vec::new(), above: Hlc::ZERO, repairs: 0 }, None),
+            pull(Filter::Keys(vec![Bytes::from_static(b"{tag}a")]), None),
         ] {
             let mut out = Outbox::default();
             cluster.with(1, |shard, now, store, _| {
@@ -514,7 +512,7 @@ fn a_slot_that_is_being_rebuilt_is_not_compared_and_sends_nothing() {
             let refused = out
                 .sends
                 .iter()
-                .any(|send| matches!(send.message.body, Body::Exchange(Exchange::Incomplete { session: 5 })));
+                .any(|send| answer_in(&send.message.body) == Some(&Answer::Declined(Declined::Rebuilding)));
             assert_eq!(refused, !serves);
         }
         assert_eq!(cluster.servers[0].shard.stats().rebuild.slots_rebuilding, 1);

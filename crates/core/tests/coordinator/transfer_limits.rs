@@ -3,6 +3,7 @@
 use crate::{
     cluster::{Cluster, Sent},
     commits::without_commit,
+    exchanges::{answer_in, asking, asks_roots, pull, question_in},
     gc::{COLLECTED_MS, away, back, delete, set},
     hints::{self, Five, SLOPPY, five_with},
     layout_changes::Change,
@@ -13,7 +14,7 @@ use clockwise_core::{
     base::ids::{Epoch, MemberNumber},
     bug::Bug,
     limits::{EXCHANGE_BYTES, ROUNDS},
-    protocol::message::{Body, Exchange, ListEnd, Message, RoundStep, Watermarks},
+    protocol::message::{Answer, Asker, Body, Filter, ListEnd, Message, Question, RoundStep, Watermarks},
     protocol::request::Basis,
     records::{slot::Slot, version::Record},
     time::hlc::Hlc,
@@ -43,13 +44,19 @@ fn ask(cluster: &mut Cluster, from: u32, to: u32, body: Body) -> Body {
         Message { epoch: Epoch(1), deadline_ms: 0, time: Hlc::ZERO, slot: Some(Slot::of(b"k")), body };
     cluster.queue.push_back((MemberNumber(from), MemberNumber(to), message));
     let mut answers = observe(cluster, 20).into_iter().filter(|it| it.0.0 == to).map(|it| it.2.body);
-    answers.find(|body| std::mem::discriminant(body) == kind).expect("an answer")
+    answers
+        .find(|body| {
+            std::mem::discriminant(body) == kind
+                && question_in(body).is_none()
+                && !matches!(answer_in(body), Some(Answer::Groups(_)))
+        })
+        .expect("an answer")
 }
 
-fn list(cluster: &mut Cluster, session: u64, names: Vec<u64>) -> (usize, ListEnd<Bytes>) {
-    let question = Exchange::Keys { session, names, after: None, above: Some(Hlc(u64::MAX)) };
-    match ask(cluster, 2, 1, Body::Exchange(question)) {
-        Body::Exchange(Exchange::KeyList { keys, end, .. }) => (keys.len(), end),
+fn list(cluster: &mut Cluster, repairs: u64, names: Vec<u64>) -> (usize, ListEnd<Bytes>) {
+    let question = pull(Filter::Sums { names, above: Hlc(u64::MAX), repairs }, None);
+    match answer_in(&ask(cluster, 2, 1, asking(Asker::Round, question))) {
+        Some(Answer::Page(page)) => (page.digests.len(), page.end.clone()),
         other => panic!("{other:?}"),
     }
 }
@@ -57,21 +64,27 @@ fn list(cluster: &mut Cluster, session: u64, names: Vec<u64>) -> (usize, ListEnd
 #[test]
 fn a_list_of_long_keys_ends_at_its_limit_of_bytes() {
     let (mut cluster, fitting) = (Cluster::new(3, 3, Bug::None), EXCHANGE_BYTES.real / 1_024);
-    // With its digest and length, a key takes 1 KiB.
-    let key = |number: usize| format!("{{k}}{number:01012}");
+    // With its digest, a key takes 1 KiB.
+    let key = |number: usize| format!("{{k}}{number:01013}");
     (0..fitting + 9).for_each(|number| set(&mut cluster, 1, &key(number), "v"));
     assert_eq!(list(&mut cluster, 1, Vec::new()), (fitting, ListEnd::More(key(fitting - 1).into())));
 }
 
 #[test]
-fn a_gc_round_lists_only_the_named_sums_while_they_are_watched() {
+fn a_gc_round_lists_only_the_named_sums_unless_a_repair_came_between() {
     let mut cluster = Cluster::new(3, 3, Bug::None);
     (0..40).for_each(|number| set(&mut cluster, 1, &format!("{{k}}{number}"), "v"));
-    let question = Exchange::Sums { session: 1, watermarks: Watermarks::default(), watch: true };
-    let answer = ask(&mut cluster, 2, 1, Body::Exchange(question));
-    let Body::Exchange(Exchange::SlotSums { sums: Some(sums), .. }) = answer else { panic!("{answer:?}") };
-    assert!((1..30).contains(&list(&mut cluster, 1, vec![sums[0].name]).0));
-    assert_eq!(list(&mut cluster, 2, vec![sums[0].name]), (40, ListEnd::Complete));
+    let answer = ask(&mut cluster, 2, 1, asking(Asker::Round, Question::Sums(Watermarks::default())));
+    let Some(Answer::Sums { sums: Some(sums), repairs, .. }) = answer_in(&answer) else {
+        panic!("{answer:?}")
+    };
+    assert!((1..30).contains(&list(&mut cluster, *repairs, vec![sums[0].name]).0));
+    away(&mut cluster, 1);
+    set(&mut cluster, 2, "{k}0", "later");
+    back(&mut cluster, 1);
+    cluster.exchange(Bug::None);
+    cluster.pass_with_disks(10_000);
+    assert_eq!(list(&mut cluster, *repairs, vec![sums[0].name]), (40, ListEnd::Complete));
 }
 
 #[test]
@@ -84,11 +97,8 @@ fn a_near_peer_is_asked_for_one_group_of_slots_at_a_time() {
     cluster.lost = Some(|_, body| matches!(body, Body::Behind));
     let (mut open, mut most) = (0, 0);
     for (from, to, message) in observe(&mut cluster, 1_500) {
-        match message.body {
-            Body::Exchange(Exchange::Slots { .. }) if from.0 == 3 => open += 1,
-            Body::Exchange(Exchange::SlotRoots { .. }) if to.0 == 3 => open -= 1,
-            _ => {}
-        }
+        open += i32::from(from.0 == 3 && matches!(question_in(&message.body), Some(Question::Slots(_))));
+        open -= i32::from(to.0 == 3 && matches!(answer_in(&message.body), Some(Answer::Roots { .. })));
         most = most.max(open);
     }
     assert_eq!(most, 1);
@@ -100,7 +110,7 @@ fn anti_entropy_asks_no_future_owner() {
     cluster.exchange(Bug::None);
     cluster.enter(cluster.record(1).begin(next.spec().clone(), Vec::new()).expect("a valid layout"));
     let mut sent = observe(&mut cluster, 4_000);
-    sent.retain(|(.., message)| matches!(message.body, Body::Exchange(Exchange::Roots { .. })));
+    sent.retain(|(.., message)| asks_roots(&message.body));
     assert_eq!(BTreeSet::from_iter(sent.iter().map(|(_, to, _)| to.0)), BTreeSet::from([1, 2]));
 }
 

@@ -180,7 +180,7 @@ fn an_only_value_is_found_without_decoding() {
         let expected = match &record.versions[..] {
             _ if record.retries.is_some() => None,
             [] => Some((None, None)),
-            [Version { value: Value::Freed, .. }] => Some((None, None)),
+            [Version { value: Value::Freed, .. }] => Some((None, Some(0))),
             [Version { value: Value::Bytes(bytes), expires_ms, .. }] => {
                 Some((Some(bytes.clone()), *expires_ms))
             }

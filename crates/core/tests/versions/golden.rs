@@ -7,8 +7,8 @@ use clockwise_core::{
     base::ids::{Actor, Dot, Epoch},
     records::slot::Slot,
     records::version::{
-        DigestKey, Intent, Record, Repeated, Retries, Retry, RetryOutcome, Revision, SlotMeta, SlotState,
-        Token, TokenKey, Value, Write,
+        DigestKey, Intent, Payload, Record, Repeated, Retries, Retry, RetryOutcome, Revision, SlotMeta,
+        SlotState, Token, TokenKey, Value, Write,
     },
 };
 use std::{format, string::String, sync::Arc, vec::Vec};
@@ -79,6 +79,9 @@ fn records() {
 #[test]
 fn writes() {
     assert_eq!(of_write(&plain().1), "0103036b657904010009070605040302010101040101020101e8070142");
+    let freed = Write { payload: Payload::Freed { expires_ms: 1_000, typed: false }, ..plain().1 };
+    assert_eq!(of_write(&freed), "0123036b657904010009070605040302010101040101020101e807");
+    assert_eq!(of_record(&freed.delta()), "010907060504030201020401040101040100010f040100e807");
     let mut s1 = Server::new(1);
     s1.meta.actor = Some(s1.me);
     s1.meta.used = 200;

@@ -236,6 +236,16 @@ impl Files {
         self.disk.paths()
     }
 
+    /// The size of all files.
+    pub fn bytes(&self) -> u64 {
+        self.disk
+            .paths()
+            .iter()
+            .filter_map(|path| self.disk.bytes(path))
+            .map(|bytes| bytes.len() as u64)
+            .sum()
+    }
+
     /// The names of the files that contain this text.
     pub fn holding(&self, text: &str) -> Vec<String> {
         let holds = |path: &String| {

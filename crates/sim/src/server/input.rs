@@ -26,6 +26,8 @@ pub enum ShardInput {
     DutyDone(Duty, Vec<bytes::Bytes>),
     /// A peer's message.
     Message(MemberNumber, Message),
+    /// A part of a peer's message.
+    Bytes(MemberNumber),
     /// The answer to a lookup that went to the disk.
     Loaded(Loaded),
     /// More of the log is synced.

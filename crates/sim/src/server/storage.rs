@@ -368,6 +368,11 @@ impl Storage for ShardStore {
         self.engine.start_filter(slot, filter);
     }
 
+    fn erase_replaced(&mut self, slot: Slot) {
+        self.is_due = true;
+        self.engine.erase_replaced(slot);
+    }
+
     fn is_filtering(&self, slot: Slot) -> bool {
         self.engine.is_filtering(slot)
     }

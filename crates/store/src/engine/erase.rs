@@ -6,6 +6,7 @@
 //! charged to a budget, which grows by a tenth of the tables a day, and by what earlier merges have not used. So a few deletes among many
 //! live records cost little, and wait long. No merge waits for the budget on a full disk, or when a [deadline](crate::Options::erase_ticks) is
 //! near. A deadline also covers replaced records, so it makes every newer run due. On a full disk, a range is also merged as soon as a small share of it may be replaced.
+//! While GC is held up, a range is merged if that frees enough of the values that tombstones and freed records have replaced.
 
 use super::ranges::{file_bytes, runs};
 use crate::{
@@ -17,6 +18,8 @@ use std::sync::Arc;
 
 /// For so many ticks after a step of a transfer, the budget is not used.
 const TRANSFER_TICKS: u8 = 3;
+/// GC counts as held up for so many ticks after `core` has last said so. By then the log has had its records flushed.
+const HELD_TICKS: u8 = 60;
 /// In so many ticks, which are about ten days, the budget grows by the bytes of the tables.
 const REWRITE_TICKS: u64 = 10 * 24 * 3_600;
 
@@ -28,6 +31,7 @@ pub(super) struct Erasure {
     pub(super) is_due: bool,
     paused_ticks: u8,
     now_tick: u64,
+    held_ticks: u8,
 }
 
 /// The tables of a key range from the newest one with forgotten keys to the oldest.
@@ -44,11 +48,19 @@ pub(super) struct ErasureCandidate {
 impl Erasure {
     pub(super) fn new(options: &Options) -> Erasure {
         let saved_bytes = ERASE_SAVED_BYTES.get() / options.shards as u64;
-        Erasure { saved_bytes, is_due: false, paused_ticks: 0, now_tick: 0 }
+        Erasure { saved_bytes, is_due: false, paused_ticks: 0, now_tick: 0, held_ticks: 0 }
     }
 
     pub(super) fn now_tick(&self) -> u64 {
         self.now_tick
+    }
+
+    pub(super) fn note_gc_held(&mut self) {
+        self.held_ticks = HELD_TICKS;
+    }
+
+    pub(super) fn is_gc_held(&self) -> bool {
+        self.held_ticks > 0
     }
 
     /// Adds what an engine with so many bytes of tables saves in one tick, which is about a second.
@@ -58,6 +70,7 @@ impl Erasure {
         self.saved_bytes = (self.saved_bytes + earned).min(table_bytes.max(ERASE_SAVED_BYTES.get() / shards));
         self.is_due = true;
         self.paused_ticks = self.paused_ticks.saturating_sub(1);
+        self.held_ticks = self.held_ticks.saturating_sub(1);
         self.now_tick += 1;
     }
 
@@ -80,7 +93,11 @@ impl Erasure {
         };
         // Any entry above the oldest run may replace one below it.
         let hides_overdue = runs(range).rev().skip(1).flatten().any(|table| is_overdue(table));
-        let takes_all = takes_all || hides_overdue;
+        let replaced_bytes: u64 =
+            runs(range).rev().skip(1).flatten().map(|table| table.markers.replaced_bytes).sum();
+        let replaced_bytes =
+            if replaced_bytes * ERASE_PART >= file_bytes(range) { replaced_bytes } else { 0 };
+        let takes_all = takes_all || hides_overdue || replaced_bytes > 0;
         let clean = runs(range).take_while(|run| !takes_all && marked(run).next().is_none());
         let first = clean.map(<[_]>::len).sum();
         let tables = &range[first..];
@@ -88,7 +105,7 @@ impl Erasure {
         // Of an earlier process's markers, neither the age nor the hidden bytes are known.
         let entry_bytes = file_bytes(oldest) / entries(oldest).max(1);
         let freed = |table: &Table| table.markers.freed_bytes.unwrap_or(table.info().forgotten * entry_bytes);
-        let freed_bytes = marked(tables).map(freed).sum::<u64>().min(file_bytes(tables));
+        let freed_bytes = (marked(tables).map(freed).sum::<u64>() + replaced_bytes).min(file_bytes(tables));
         let cost_bytes = file_bytes(tables) as i64 - (freed_bytes * ERASE_PART) as i64;
         let can_wait = !hides_overdue && !marked(tables).any(is_overdue);
         Some(ErasureCandidate { can_wait, cost_bytes, first })

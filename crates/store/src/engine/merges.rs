@@ -5,10 +5,12 @@ use super::{
     Engine,
     cell::Edit,
     compaction::{self, Run},
+    damage::Damages,
     erase,
     memory::Builds,
     ranges::{file_bytes, runs},
     reclaim,
+    space::SpaceWatch,
 };
 use crate::{
     drops::Drops,
@@ -68,12 +70,6 @@ impl Engine {
         self.settings.options.allows_key_ranges = true;
     }
 
-    /// Whether a merge can read these tables, and certainly has space.
-    fn may_split(&self, tables: &[Arc<Table>]) -> bool {
-        file_bytes(tables) < self.space.last.available_bytes
-            && tables.iter().all(|table| self.damages.is_mergeable(table, &Drops::default()))
-    }
-
     /// The bytes of the tables of all shards.
     fn server_table_bytes(&self) -> u64 {
         self.full_merges.total_bytes(self.shard, self.cells.iter().map(|cell| file_bytes(&cell.tables)).sum())
@@ -86,7 +82,9 @@ impl Engine {
             let cell = &self.cells[at];
             let is_large = |range: &Range<usize>| {
                 let tables = &cell.tables[range.clone()];
-                file_bytes(tables) > limit_bytes && cell.ranges.uncut(tables) == 0 && self.may_split(tables)
+                file_bytes(tables) > limit_bytes
+                    && cell.ranges.uncut(tables) == 0
+                    && may_split(tables, &self.space, &self.damages)
             };
             let large: Vec<_> = cell.ranges.iter().filter(is_large).collect();
             let cell = &mut self.cells[at];
@@ -103,8 +101,10 @@ impl Engine {
         let next = self.key_ranges().find_map(|(at, range)| {
             let cell = &self.cells[at];
             let uncut = range.start..range.start + cell.ranges.uncut(&cell.tables[range]);
-            (!uncut.is_empty() && !cell.work.resting && self.may_split(&cell.tables[uncut.clone()]))
-                .then_some((at, uncut))
+            (!uncut.is_empty()
+                && !cell.work.resting
+                && may_split(&cell.tables[uncut.clone()], &self.space, &self.damages))
+            .then_some((at, uncut))
         });
         let Some((at, tables)) = next else { return };
         if self.failed || !self.full_merges.may_begin() {
@@ -267,8 +267,11 @@ impl Engine {
             .iter()
             .find(|range| range.contains(&tables.start))
             .map_or(cell.tables.len(), |range| range.end);
-        let markers =
-            Markers::new(&cell.tables[tables.end..end], erase::since_tick(&cell.tables[tables.clone()]));
+        let markers = Markers::new(
+            &cell.tables[tables.end..end],
+            erase::since_tick(&cell.tables[tables.clone()]),
+            self.erasure.is_gc_held(),
+        );
         let plan = CompactPlan {
             output: Output::next_of(cell),
             inputs: cell.tables[tables].to_vec(),
@@ -311,4 +314,10 @@ impl Engine {
             }
         }
     }
+}
+
+/// Whether a merge can read these tables, and certainly has space.
+fn may_split(tables: &[Arc<Table>], space: &SpaceWatch, damages: &Damages) -> bool {
+    file_bytes(tables) < space.last.available_bytes
+        && tables.iter().all(|table| damages.is_mergeable(table, &Drops::default()))
 }

@@ -198,7 +198,8 @@ impl Engine {
                 break;
             }
             cell.work.flushing = true;
-            let markers = Markers::new(&cell.tables, Some(self.erasure.now_tick()));
+            let markers =
+                Markers::new(&cell.tables, Some(self.erasure.now_tick()), self.erasure.is_gc_held());
             memtables.push(Flushing { output: Output::next_of(cell), frozen, markers });
         }
         if !memtables.is_empty() {

@@ -165,6 +165,15 @@ impl Storage for Engine {
         self.memtables.freeze(&mut self.cells[at]);
     }
 
+    fn erase_replaced(&mut self, slot: Slot) {
+        self.erasure.note_gc_held();
+        if !self.batch.forgets {
+            // The log hears of it only from a batch with a change.
+            self.apply(slot, &[]);
+            self.batch.forgets = true;
+        }
+    }
+
     fn is_filtering(&self, slot: Slot) -> bool {
         self.filters.has(slot, &self.cells[self.place(slot)])
     }

@@ -74,6 +74,29 @@ fn no_file_holds_what_was_forgotten_once_the_log_is_turned_over() {
 }
 
 #[test]
+fn what_tombstones_replace_is_erased_only_while_gc_is_held_up() {
+    const TOMBSTONE: [u8; 14] = [1, 9, 7, 6, 5, 4, 3, 2, 1, 1, 4, 1, 0, 0];
+    for is_held in [false, true] {
+        let options = Options { memtable_bytes: 1 << 20, compression: Compression::None, ..small(1) };
+        let (disk, mut server) = Server::on_empty_disk(&options);
+        let mut write = |record: &[u8], live| {
+            for number in 0..20 {
+                let changes = vec![Change::Put(name("gone", number), record.to_vec(), live)];
+                server.apply(&Op { slot: slot(0), changes });
+            }
+            if is_held {
+                server.engine(slot(0)).erase_replaced(slot(0));
+            }
+            turn_over(&mut server);
+        };
+        write("secret".repeat(100).as_bytes(), 1);
+        write(&TOMBSTONE, -1);
+        assert_eq!(files_with(&disk, &["secret"]).is_empty(), is_held);
+        assert!(server.get(slot(0), &name("gone", 0)).expect("no fault").is_some());
+    }
+}
+
+#[test]
 fn a_table_without_forgotten_keys_stays_as_it_is() {
     let disk = SimDisk::new(1);
     let mut server = Server::open(Arc::new(disk), &small(1)).expect("an empty disk opens");

@@ -48,7 +48,7 @@ variants! {
         14 => Count { op: OpId, ranges: List<(Slot, Slot), COUNT_RANGES> where are_ascending(&ranges) },
         15 => CountAck { op: OpId, keys: DatabaseCounts },
         16 => Ping { sent_ms: u64 },
-        17 => Pong { sent_ms: u64, wall_ms: u64, report: Boxed<SelfReport> },
+        17 => Pong { sent_ms: u64, wall_ms: u64, leap_ms: u64, report: Boxed<SelfReport> },
         18 => Hint {
             op: Option<OpId>,
             targets: List<MemberNumber, REPLICAS, SmallVec<MemberNumber, 2>>,

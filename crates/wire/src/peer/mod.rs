@@ -9,10 +9,10 @@
 //! Cryptography is not part of this module: it only determines which bytes are signed, and the caller computes the
 //! MACs. The caller also chooses links and decides about order and retries.
 
-mod anti_entropy;
 mod batch;
 mod body;
 mod envelope;
+mod exchange;
 mod field;
 mod fragments;
 mod frame;

@@ -1,5 +1,6 @@
 //! Random messages of every kind, for the tests of the peer protocol and for fuzzing.
 
+mod exchange;
 mod gossip;
 mod rounds;
 
@@ -8,6 +9,7 @@ use clockwise_core::{
     base::ids::{Actor, Dot, Epoch, MemberNumber, NodeId},
     membership::witness::Process,
     placement::layout::Addresses,
+    protocol::message::Watermarks,
     protocol::message::{
         AcceptedRecord, BallotMessage, BallotStep, BatchAnswer, BatchId, BatchRequest, Body, Delivered,
         Fitness, FitnessReport, KeyCursor, KeyList, LayoutMessage, ListEnd, Listed, Message, OpId,
@@ -23,11 +25,11 @@ use clockwise_core::{
     records::point::{POINT_HASH_BITS, Point},
     records::tree::{Fingerprint, ReadProof},
     records::version::{DotSet, Kind, Payload, Record, RetryToken, Token, Write},
-    records::{slot::Slot, storage::Probe, tree::Sum},
-    repair::anti_entropy::{Exchange, Watermarks},
+    records::{slot::Slot, storage::Probe},
     time::hlc::Hlc,
 };
 use clockwise_wire::peer::{Handshake, Hello, MAC_BYTES};
+use exchange::exchange;
 use fastrand::Rng;
 
 /// How many kinds of bodies there are.
@@ -122,7 +124,12 @@ fn body(rng: &mut Rng, kind: u8) -> Body {
         19 => Body::Exchange(exchange(rng)),
         20 => Body::Behind,
         22 => Body::Rounds(rounds::rounds(rng)),
-        21 => Body::Pong { sent_ms: number(rng), wall_ms: number(rng), report: self_report(rng) },
+        21 => Body::Pong {
+            sent_ms: number(rng),
+            wall_ms: number(rng),
+            leap_ms: number(rng),
+            report: self_report(rng),
+        },
         24 => {
             let pass_to = (0..rng.usize(..4)).map(|_| member(rng)).collect();
             Body::SharedWrite { op, pass_to, write: write(rng).into() }
@@ -216,50 +223,6 @@ fn chain(rng: &mut Rng) -> LayoutMessage {
     match rng.u8(..9) {
         0 => LayoutMessage::Fetch { after: Epoch(number(rng)) },
         _ => LayoutMessage::Ballot(BallotMessage { epoch: Epoch(number(rng)), number: proposal(rng), step }),
-    }
-}
-
-fn exchange(rng: &mut Rng) -> Exchange {
-    let session = number(rng);
-    let watermarks = Watermarks { fence: hlc(rng), watermark: hlc(rng) };
-    let roots = |rng: &mut Rng| (0..rng.usize(..9)).map(|_| rng.u128(..)).collect::<Vec<_>>();
-    let names = |rng: &mut Rng| (16u64..32).filter(|_| rng.bool()).collect::<Vec<_>>();
-    match rng.u8(..16) {
-        0 => Exchange::Roots { session, root: rng.u128(..) },
-        1 => Exchange::Groups { session, groups: roots(rng) },
-        2 => Exchange::Slots { session, group: rng.u8(..8) },
-        3 => Exchange::SlotRoots { session, group: rng.u8(..8), roots: roots(rng) },
-        4 => Exchange::Sums { session, watermarks, watch: rng.bool() },
-        5 => {
-            let sum = |name, rng: &mut Rng| Sum { name, value: rng.u128(1..) };
-            let sums = rng.bool().then(|| names(rng).into_iter().map(|name| sum(name, rng)).collect());
-            Exchange::SlotSums { session, watermarks, sums }
-        }
-        6 => {
-            let (after, above) = (rng.bool().then(|| key(rng)), rng.bool().then(|| hlc(rng)));
-            Exchange::Keys { session, names: names(rng), after, above }
-        }
-        7 => {
-            let keys = (0..rng.usize(..5)).map(|_| (key(rng), rng.u64(..))).collect();
-            Exchange::KeyList { session, keys, end: list_end(rng, key) }
-        }
-        8 => Exchange::Want { session, watermarks, keys: (0..rng.usize(..5)).map(|_| key(rng)).collect() },
-        9 => {
-            let records = (0..rng.usize(..4)).map(|_| (key(rng), encoded_record(rng))).collect();
-            Exchange::Records { session, stamp: stamp(rng), records }
-        }
-        10 => Exchange::Rebuild { session, watermarks, after: rng.bool().then(|| key(rng)) },
-        11 => {
-            let records = (0..rng.usize(..4)).map(|_| (key(rng), encoded_record(rng))).collect();
-            Exchange::Rebuilt { session, stamp: stamp(rng), records, end: list_end(rng, key) }
-        }
-        12 => {
-            let writes = (0..rng.usize(..4)).map(|_| write(rng)).collect();
-            Exchange::Buffered { session, writes, end: list_end(rng, key) }
-        }
-        13 => Exchange::Incomplete { session },
-        14 => Exchange::Unreadable { session },
-        _ => Exchange::Busy { session },
     }
 }
 

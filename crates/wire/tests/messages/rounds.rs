@@ -1,7 +1,10 @@
 //! Random steps of GC rounds.
 
 use super::{hlc, member, number, slot};
-use clockwise_core::{protocol::message::RoundStep, records::slot::Slot, repair::anti_entropy::Watermarks};
+use clockwise_core::{
+    protocol::message::{RoundStep, Watermarks},
+    records::slot::Slot,
+};
 use fastrand::Rng;
 
 pub fn rounds(rng: &mut Rng) -> Vec<(Slot, RoundStep)> {

@@ -5,14 +5,17 @@ use clockwise_core::{
     base::ids::{Epoch, MemberNumber},
     placement::layout::Addresses,
     protocol::message::{
-        Beat, Body, GossipEntry, GossipMessage, GossipState, KeyCursor, KeyList, ListEnd, Listed, MemberLoad,
-        MemberProgress, Message, OpId, RoundStep, Stamp, Suspicion,
+        Answer, Asker, Beat, Body, Declined, Exchange, Filter, GossipEntry, GossipMessage, GossipState,
+        KeyCursor, KeyDigest, KeyList, ListEnd, Listed, MemberLoad, MemberProgress, Message, OpId, Pull,
+        PulledPage, Question, QuestionId, RoundStep, SlotSize, Stamp, Suspicion, Watermarks,
     },
     protocol::request::{Level, Need, Op, Request},
     records::point::{POINT_HASH_BITS, Point},
     records::tree::Fingerprint,
-    records::{slot::Slot, tree::Sum},
-    repair::anti_entropy::{Exchange, Watermarks},
+    records::{
+        slot::Slot,
+        tree::{HashSpan, Sum},
+    },
     time::hlc::Hlc,
 };
 use clockwise_wire::peer::cluster_tag;
@@ -26,7 +29,7 @@ fn frames_of_every_kind_keep_their_bytes() {
     let expected: [u32; messages::KINDS as usize] = [
         0xd75b60a0, 0x4e60c0ca, 0x5b4098b4, 0x63029b95, 0x0be62fb6, 0x1d7ea5ef, 0x72d4d763, 0x1ee40d59,
         0x70e77914, 0x3fe68757, 0x5d0340d4, 0x6a8f8ebc, 0x6a003532, 0xdca5ae92, 0x6aae39a4, 0xf7746acd,
-        0xc913c46b, 0xa780796c, 0xf9f54a78, 0xfdfac9e7, 0xd7891e7c, 0xa8428583, 0x8bfda2ac, 0x4edae521,
+        0xc913c46b, 0xa780796c, 0xf9f54a78, 0xeedfa67d, 0xd7891e7c, 0xa8428583, 0x8bfda2ac, 0x4edae521,
         0xe32be5af, 0x3bb2d9b6, 0x0089e72b, 0xc42c22e7, 0xef475fc8, 0xef475fc8, 0xba2b42df, 0x1d2e9223,
         0xe580c2d9, 0xce061a70, 0x176d2047, 0xef475fc8, 0x6c926fc1, 0x8f593b77, 0x4f135223, 0x0089e72b,
         0x0c0ecb21, 0xba2b42df, 0x8a551639, 0x3c563a52, 0x72eaf652, 0x800f8c91,
@@ -106,17 +109,6 @@ fn golden_frames() {
         &[2, 1, 0, 0, 0, 0, 0, 0, 3, 2, b'a', b'b'],
         &[5, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0],
     ];
-    assert_eq!(bytes[22..bytes.len() - 4], tail.concat());
-    let sums = Some(vec![Sum { name: 17, value: 3 }]);
-    let watermarks = Watermarks { fence: Hlc(2), watermark: Hlc(1) };
-    let answer = Body::Exchange(Exchange::SlotSums { session: 300, watermarks, sums });
-    let bytes = frame(&Message { body: answer, slot: Slot::new(12182), deadline_ms: 0, ..ping() });
-    let tail = [
-        &[0x96, 0x2f, 0, 3, 0][..],
-        &[5, 0xac, 0x02, 2, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0],
-        &[1, 1, 17, 3, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0],
-    ];
-    assert_eq!(bytes[5], 22);
     assert_eq!(bytes[22..bytes.len() - 4], tail.concat());
     golden_rounds();
     assert_eq!(cluster_tag(&[1, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0]), 3);
@@ -219,63 +211,54 @@ fn golden_lists() {
 }
 
 #[test]
-fn golden_ranges() {
+fn golden_exchanges() {
     let content = |exchange| {
         let message =
             Message { body: Body::Exchange(exchange), slot: Some(Slot::FIRST), deadline_ms: 0, ..ping() };
         let bytes = frame(&message);
-        assert_eq!(feed([&bytes[..]]).0, [message]);
+        assert_eq!((bytes[5], feed([&bytes[..]]).0), (22, vec![message]));
         bytes[27..bytes.len() - 4].to_vec()
     };
-    let (session, step, spans) = (7, 3, vec![clockwise_core::records::tree::HashSpan { from: 4, to: 300 }]);
-    assert_eq!(content(Exchange::Ranges { session, step, names: vec![2, 300] }), [16, 7, 3, 2, 2, 0xac, 2]);
-    let sums = Exchange::RangeSums { session, step, depth: 9, sums: vec![5] };
-    assert_eq!(content(sums), [17, 7, 3, 9, 1, 5, 0, 0, 0, 0, 0, 0, 0]);
-    assert_eq!(content(Exchange::RangeKeys { session, step, spans }), [18, 7, 3, 1, 4, 0xac, 2]);
-    let list = Exchange::RangeList { session, step, keys: vec![("a".into(), 5)], end: ListEnd::More(6) };
-    assert_eq!(content(list), [19, 7, 3, 1, 1, b'a', 5, 0, 0, 0, 0, 0, 0, 0, 1, 6]);
-    let watermarks = clockwise_core::protocol::message::Watermarks { fence: Hlc(2), watermark: Hlc(1) };
     let times = |times: &[u64]| times.iter().flat_map(|time| time.to_le_bytes()).collect::<Vec<_>>();
-    let newer =
-        Exchange::Newer { session, step, watermarks, since: Hlc(4), until: Hlc(5), after: Some("a".into()) };
-    assert_eq!(content(newer), [&[20, 7, 3], &times(&[2, 1, 4, 5])[..], &[1, 1, b'a']].concat());
-    let stamp = clockwise_core::protocol::message::Stamp {
-        epoch: Epoch(9),
-        sender: MemberNumber(8),
-        incarnation: 6,
-        fence: Hlc(2),
-        watermark: Hlc(1),
-    };
-    let records = vec![("a".into(), "r".into())];
-    let answer = Exchange::NewerRecords { session, step, stamp, records, end: ListEnd::Complete };
-    assert_eq!(
-        content(answer),
-        [&[21, 7, 3, 9, 8, 6], &times(&[2, 1])[..], &[1, 1, b'a', 1, b'r', 0]].concat()
-    );
-}
-
-#[test]
-fn golden_supplements() {
-    let content = |exchange| {
-        let message =
-            Message { body: Body::Exchange(exchange), slot: Some(Slot::FIRST), deadline_ms: 0, ..ping() };
-        let bytes = frame(&message);
-        assert_eq!(feed([&bytes[..]]).0, [message]);
-        bytes[27..bytes.len() - 4].to_vec()
-    };
-    let (session, fence, watermark) = (7, Hlc(3), Hlc(2));
-    let watermarks = Watermarks { fence, watermark };
-    let times = [3u64, 2].map(u64::to_le_bytes).concat();
-    let request = Exchange::Supplement { session, watermarks, since: Some(Hlc(4)), after: Some("a".into()) };
-    assert_eq!(content(request), [&[22, 7], &times[..], &[1, 4, 0, 0, 0, 0, 0, 0, 0, 1, 1, b'a']].concat());
+    let (id, fence, watermark) = (QuestionId { number: 7, asked_ms: 300 }, Hlc(2), Hlc(1));
+    let ask = |question| content(Exchange::Ask { id, asker: Asker::Rebuild, question });
+    assert_eq!(ask(Question::Ranges(vec![2, 300])), [0, 7, 0xac, 2, 3, 3, 2, 2, 0xac, 2]);
+    for (filter, bytes) in [
+        (Filter::All, vec![0]),
+        (Filter::Times { since: Hlc(4), until: Hlc(5) }, [vec![1], times(&[4, 5])].concat()),
+        (
+            Filter::Sums { names: vec![17], above: Hlc(4), repairs: 6 },
+            [vec![2, 1, 17], times(&[4]), vec![6]].concat(),
+        ),
+        (Filter::Spans(vec![HashSpan { from: 4, to: 300 }]), vec![3, 1, 4, 0xac, 2]),
+        (Filter::Keys(vec!["k".into()]), vec![4, 1, 1, b'k']),
+        (Filter::Buffer, vec![5]),
+    ] {
+        let (watermarks, after) = (Watermarks { fence, watermark }, Some("a".into()));
+        let pull = Pull { fetch: 9, watermarks, filter, after, bytes: 10, most_bytes: 11 };
+        let expected = [&[0, 7, 0xac, 2, 3, 4, 9], &times(&[2, 1])[..], &bytes, &[1, 1, b'a', 10, 11]];
+        assert_eq!(ask(Question::Pull(Box::new(pull))), expected.concat());
+    }
+    let answer = |answer| content(Exchange::Answer { id, answer });
     let stamp = Stamp { epoch: Epoch(5), sender: MemberNumber(6), incarnation: 8, fence, watermark };
-    let records = vec![("b".into(), "r".into())];
-    let answer = Exchange::Supplemented { session, stamp, records, end: ListEnd::Complete, omitted: 9 };
+    let sums = Answer::Sums { stamp, repairs: 9, sums: Some(vec![Sum { name: 17, value: 3 }]) };
     assert_eq!(
-        content(answer),
-        [&[23, 7, 5, 6, 8], &times[..], &[1, 1, b'b', 1, b'r', 0, 9], &[0; 15]].concat()
+        answer(sums),
+        [&[1, 7, 0xac, 2, 2, 5, 6, 8], &times(&[2, 1])[..], &[9, 1, 1, 17, 3], &[0; 15]].concat()
     );
-    assert_eq!(content(Exchange::SlotSize { session, keys: 300 }), [24, 7, 0xac, 2]);
+    let (records, digests) =
+        (vec![("b".into(), "r".into())], vec![KeyDigest { key: "c".into(), digest: 4, bytes: 12 }]);
+    let page = PulledPage { stamp, records, digests, end: ListEnd::Complete, omitted: 9, live: 13 };
+    let entries =
+        [&[1, 1, b'b', 1, b'r', 1, 1, b'c'], &times(&[4])[..], &[12, 0, 9], &[0; 15], &[13]].concat();
+    assert_eq!(
+        answer(Answer::Page(Box::new(page))),
+        [&[1, 7, 0xac, 2, 4, 5, 6, 8], &times(&[2, 1])[..], &entries].concat()
+    );
+    assert_eq!(ask(Question::Sizes), [0, 7, 0xac, 2, 3, 5]);
+    let sizes = vec![None, Some(SlotSize { keys: 3, key_bytes: 4 })];
+    assert_eq!(answer(Answer::Sizes(sizes)), [1, 7, 0xac, 2, 6, 2, 0, 1, 3, 4]);
+    assert_eq!(answer(Answer::Declined(Declined::TooLong(14))), [1, 7, 0xac, 2, 5, 3, 14]);
 }
 
 #[test]
@@ -293,7 +276,10 @@ fn golden_reports() {
         assert_eq!(content(36, Body::Report(report.into())), [code, 0xac, 2, 1, 0xac, 2, 0, 1, 7, 0, 1, 0]);
     }
     let report = SelfReport { is_delayed: true, ..SelfReport::default() }.into();
-    assert_eq!(content(17, Body::Pong { sent_ms: 5, wall_ms: 6, report }), [5, 6, 0, 0, 0, 0, 0, 1, 0, 0]);
+    assert_eq!(
+        content(17, Body::Pong { sent_ms: 5, wall_ms: 6, leap_ms: 7, report }),
+        [5, 6, 7, 0, 0, 0, 0, 0, 1, 0, 0]
+    );
     assert_eq!(content(39, Body::Unreached(vec![clockwise_core::base::ids::MemberNumber(7)])), [1, 7]);
 }
 

@@ -1,4 +1,5 @@
 //! Active expiry: in an observed namespace, the proposer decides each expiry without waiting for a read (rule R104).
+//! The same happens to the expired keys that an owner may not free by itself (rule R140).
 
 use super::reclaim::is_proposer;
 use crate::{
@@ -7,7 +8,7 @@ use crate::{
     bug::Bug,
     consensus::proposer::Proposer,
     knob,
-    local::replica::{Context, ObservedSlots},
+    local::replica::{Context, FlushMarkers, ObservedSlots},
     operations::rmw::RmwRequest,
     operations::roles::duty_holder,
     protocol::message::{OpId, StampedRecord},
@@ -15,7 +16,7 @@ use crate::{
     records::slot::Slot,
     records::version::Record,
 };
-use alloc::{boxed::Box, collections::BTreeMap};
+use alloc::{boxed::Box, collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
 
 /// The keys of one request. With ordinary values they fit into a small batch.
@@ -25,8 +26,12 @@ const REPORT_AFTER_MS: u64 = 500;
 /// ... and so many keys in a tick. The proposer may merely have a backlog.
 const REPORTED_KEYS: Knob = knob!(REPORTED_KEYS, 8, 1..=2);
 
+/// Requests for single keys that are in flight at a time.
+const SINGLE_KEYS: Knob = knob!(SINGLE_KEYS, 64, 1..=4);
+
 #[derive(Debug, Default)]
 pub(crate) struct ActiveExpiry {
+    singles: Vec<OpId>,
     /// The request of each slot that has one.
     requests: BTreeMap<Slot, OpId>,
     /// The reports answered since the last tick. Two owners that both propose would answer each other without a pause.
@@ -58,6 +63,24 @@ impl ActiveExpiry {
         }
     }
 
+    /// Has the expiry of the next keys decided, as far as there is room.
+    pub(crate) fn decide(
+        &mut self,
+        mut next: impl FnMut() -> Option<(Slot, Bytes)>,
+        mut proposer: Proposer<'_>,
+        cx: &mut Context<'_>,
+    ) {
+        self.singles.retain(|op| proposer.operations.get(*op).is_some());
+        while self.singles.len() < SINGLE_KEYS.get()
+            && proposer.operations.has_capacity()
+            && let Some((slot, key)) = next()
+        {
+            if cx.owns(slot) && !cx.withholds(slot) {
+                self.singles.push(proposer.queue_own((slot, key), RmwRequest::Expire, cx));
+            }
+        }
+    }
+
     /// Time passed.
     pub(crate) fn tick(&mut self, mut proposer: Proposer<'_>, cx: &mut Context<'_>) {
         self.requests.retain(|_, op| proposer.operations.get(*op).is_some());
@@ -80,7 +103,7 @@ impl ActiveExpiry {
                     self.requests.insert(
                         slot,
                         proposer.queue_own(
-                            slot,
+                            (slot, FlushMarkers::key(slot, cx)),
                             RmwRequest::Reclaim { flushed: keys.into(), finished: None },
                             cx,
                         ),

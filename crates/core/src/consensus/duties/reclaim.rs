@@ -89,10 +89,9 @@ pub(crate) fn is_proposer(slot: Slot, cx: &Context<'_>) -> bool {
 }
 
 impl Proposer<'_> {
-    /// Queues a request that has no client.
-    pub(super) fn queue_own(&mut self, slot: Slot, request: RmwRequest, cx: &mut Context<'_>) -> OpId {
-        let kind = OperationKind::Rmw(RmwOp::new(request, Level::MAJORITY));
-        let at = (slot, FlushMarkers::key(slot, cx));
+    /// Queues a request for a key that has no client.
+    pub(super) fn queue_own(&mut self, at: (Slot, Bytes), request: RmwRequest, cx: &mut Context<'_>) -> OpId {
+        let (slot, kind) = (at.0, OperationKind::Rmw(RmwOp::new(request, Level::MAJORITY)));
         let op = self.operations.insert(Operation::new(
             Origin::NoClient,
             at,
@@ -185,7 +184,7 @@ impl FlushReclaimer {
     }
 
     fn queue(&mut self, slot: Slot, request: RmwRequest, mut proposer: Proposer<'_>, cx: &mut Context<'_>) {
-        self.request = Some(proposer.queue_own(slot, request, cx));
+        self.request = Some(proposer.queue_own((slot, FlushMarkers::key(slot, cx)), request, cx));
     }
 
     /// Takes the result of a scan. Returns false if it was read for something else.

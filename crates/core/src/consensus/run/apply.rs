@@ -70,7 +70,7 @@ fn replace(
     }
     let effect = match payload.clone() {
         Payload::Value { bytes, expires_ms, typed } => Effect::Set(Entry::new(bytes, expires_ms, typed)),
-        Payload::Delete => Effect::Delete,
+        Payload::Freed { .. } | Payload::Delete => Effect::Delete,
     };
     keys.write(key, effect)?;
     keys.state(key)?.is_changed = true;

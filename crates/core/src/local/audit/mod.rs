@@ -21,5 +21,5 @@ mod table;
 
 pub(crate) use by_key::HashedItem;
 pub(crate) use page::AuditFailure;
-pub(crate) use receipt::{FetchReceipt, PageReceipt};
+pub(crate) use receipt::Receipt;
 pub(crate) use table::{Audits, Transfer, TransferKind, TransferRole};

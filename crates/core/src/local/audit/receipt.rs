@@ -1,13 +1,15 @@
-//! The receiver's audit. It sees the requests, the answers and the stored keys of a transfer, and none of the state that drives them.
+//! The receiver's audit. It sees the questions, the answers and the stored keys of a transfer, and none of the state that drives them.
 
 use crate::{
-    protocol::message::Exchange,
+    protocol::message::{Answer, Filter, Question},
     records::list_end::ListEnd,
     records::tree::{self, POINT_HASH_BITS, RangeSums, Sum},
     time::hlc::Hlc,
 };
-use alloc::collections::VecDeque;
+use alloc::{collections::VecDeque, vec::Vec};
 use bytes::Bytes;
+
+const ALL_HASHES: u64 = 1 << POINT_HASH_BITS;
 
 /// Keys in order, each once. They are mostly added and removed in that order, which costs much less here than in a tree.
 #[derive(Debug, Default)]
@@ -31,34 +33,74 @@ impl SortedKeys {
     }
 }
 
-/// Confirms that pages in key order had no gap, that the last one said "complete", and that all their records are stored.
+/// Confirms that a fetch has covered all that differed, that its pages had no gap, and that all their records are stored.
 #[derive(Debug, Default)]
-pub(crate) struct PageReceipt {
-    /// The cursor of the last request. `None`, the start of the slot, is below all keys.
-    requested: Option<Bytes>,
-    /// The highest cursor that the sender has named.
-    furthest: Option<Bytes>,
-    /// Keys of the last page that are not stored yet.
+pub(crate) struct Receipt {
+    /// The names in the last question for range sums.
+    ranges: Vec<u32>,
+    /// The filter and the cursor of the last question for a page, unless that was for single keys.
+    pull: Option<(Filter, Option<Bytes>)>,
+    awaits_page: bool,
+    /// The end of its page.
+    end: Option<ListEnd<Bytes>>,
+    /// Keys of that page that are not stored yet.
     unstored: SortedKeys,
+    /// How many hashes are in ranges that were equal, or in filters before the last one.
+    covered_hashes: u64,
+    /// The skipped sums do not have the same total at both owners.
+    skips_difference: bool,
     has_gap: bool,
-    has_ended: bool,
 }
 
-impl PageReceipt {
-    pub(crate) fn note_request(&mut self, after: Option<&Bytes>) {
-        let skips_keys = self.unstored.0.front().is_some_and(|key| Some(key) <= after);
-        self.has_gap |= skips_keys || after > self.furthest.as_ref();
-        // The other keys will come again.
-        self.unstored.0.clear();
-        (self.requested, self.has_ended) = (after.cloned(), false);
+impl Receipt {
+    /// The fetch may skip all sums but `names`.
+    pub(crate) fn note_sums(&mut self, both: [&[Sum]; 2], watermark: Hlc, names: &[u64]) {
+        let skipped = |sums| Some(tree::total(sums, watermark).wrapping_sub(tree::total_of(sums, names)?));
+        let [own, theirs] = both.map(skipped);
+        self.skips_difference = own != theirs;
+        self.covered_hashes = if names.is_empty() { ALL_HASHES } else { 0 };
     }
 
-    pub(crate) fn note_page<'a>(&mut self, keys: impl Iterator<Item = &'a Bytes>, end: &ListEnd<Bytes>) {
-        // A sender that has lost its audit starts again, with keys that are stored already.
-        keys.filter(|key| Some(*key) > self.requested.as_ref()).for_each(|key| self.unstored.insert(key));
-        match end {
-            ListEnd::More(last) => self.furthest = self.furthest.take().max(Some(last.clone())),
-            ListEnd::Complete => self.has_ended = true,
+    pub(crate) fn note_question(&mut self, question: &Question) {
+        self.awaits_page = false;
+        match question {
+            Question::Ranges(names) => self.ranges.clone_from(names),
+            Question::Pull(pull) if !matches!(pull.filter, Filter::Keys(_)) => {
+                let next = Some((pull.filter.clone(), pull.after.clone()));
+                if next != self.pull {
+                    let is_continued = self.pull.as_ref().is_some_and(|(filter, _)| *filter == pull.filter);
+                    let follows = match &self.end {
+                        Some(ListEnd::More(last)) => is_continued && pull.after.as_ref() == Some(last),
+                        Some(ListEnd::Complete) => pull.after.is_none(),
+                        None => self.pull.is_none() && pull.after.is_none(),
+                    };
+                    self.has_gap |= !follows || !self.unstored.0.is_empty();
+                    self.covered_hashes += self.completed_hashes();
+                }
+                // The keys of a repeated page come again.
+                self.unstored.0.clear();
+                (self.pull, self.end, self.awaits_page) = (next, None, true);
+            }
+            _ => {}
+        }
+    }
+
+    /// `own`: this server's range sums.
+    pub(crate) fn note_answer(&mut self, answer: &Answer, own: Option<&RangeSums>) {
+        match answer {
+            Answer::Ranges { sums, .. } => {
+                for (&name, &sum) in self.ranges.iter().zip(sums) {
+                    if own.and_then(|own| own.sum(name)) == Some(sum) {
+                        self.covered_hashes += ALL_HASHES >> name.ilog2();
+                    }
+                }
+            }
+            Answer::Page(page) if self.awaits_page => {
+                page.records.iter().for_each(|(key, _)| self.unstored.insert(key));
+                page.digests.iter().for_each(|listed| self.unstored.insert(&listed.key));
+                self.end = Some(page.end.clone());
+            }
+            _ => {}
         }
     }
 
@@ -67,79 +109,18 @@ impl PageReceipt {
         self.unstored.remove(key);
     }
 
-    pub(crate) fn is_complete(&self) -> bool {
-        self.has_ended && !self.has_gap && self.unstored.0.is_empty()
-    }
-}
-
-/// Confirms that a fetch has covered all that differed, whether by sums or by ranges.
-#[derive(Debug, Default)]
-pub(crate) struct FetchReceipt {
-    pages: PageReceipt,
-    /// The request that has no answer yet.
-    request: Option<Exchange>,
-    /// How many hashes are in ranges that were equal or are listed.
-    covered_hashes: u64,
-}
-
-impl FetchReceipt {
-    /// The fetch will skip all sums but `names`. The skipped ones must have the same total at both owners.
-    pub(crate) fn note_sums(&mut self, both: [&[Sum]; 2], watermark: Hlc, names: &[u64]) {
-        let skipped = |sums| Some(tree::total(sums, watermark).wrapping_sub(tree::total_of(sums, names)?));
-        let [own, theirs] = both.map(skipped);
-        self.pages.has_gap |= own != theirs;
-        self.pages.has_ended = names.is_empty();
-    }
-
-    pub(crate) fn note_request(&mut self, request: &Exchange) {
-        match request {
-            Exchange::Keys { after, .. } => self.pages.note_request(after.as_ref()),
-            Exchange::RangeKeys { .. } => {
-                self.pages.has_gap |= !core::mem::take(&mut self.pages.unstored).0.is_empty()
-            }
-            _ => {}
+    /// How many hashes the last filter has covered. What a filter by time leaves out, its user judges.
+    fn completed_hashes(&self) -> u64 {
+        match &self.pull {
+            _ if self.end != Some(ListEnd::Complete) => 0,
+            Some((Filter::Spans(spans), _)) => spans.iter().map(|span| u64::from(span.to - span.from)).sum(),
+            _ => ALL_HASHES,
         }
-        self.request = Some(request.clone());
-    }
-
-    /// `own`: this server's range sums. An answer to an earlier request is ignored.
-    pub(crate) fn note_answer(&mut self, answer: &Exchange, own: Option<&RangeSums>) {
-        match (&self.request, answer) {
-            (Some(Exchange::Keys { .. }), Exchange::KeyList { keys, end, .. }) => {
-                self.pages.note_page(keys.iter().map(|(key, _)| key), end);
-            }
-            (Some(Exchange::Ranges { step: asked, names, .. }), Exchange::RangeSums { step, sums, .. })
-                if asked == step =>
-            {
-                for (&name, &sum) in names.iter().zip(sums) {
-                    if own.and_then(|own| own.sum(name)) == Some(sum) {
-                        self.covered_hashes += 1 << (POINT_HASH_BITS - name.ilog2());
-                    }
-                }
-            }
-            (
-                Some(Exchange::RangeKeys { step: asked, spans, .. }),
-                Exchange::RangeList { step, keys, end, .. },
-            ) if asked == step => {
-                keys.iter().for_each(|(key, _)| self.pages.unstored.insert(key));
-                let next = if let ListEnd::More(next) = end { *next } else { u32::MAX };
-                self.covered_hashes += spans
-                    .iter()
-                    .map(|span| u64::from(span.to.min(next).saturating_sub(span.from)))
-                    .sum::<u64>();
-            }
-            _ => return,
-        }
-        self.pages.has_ended |= self.covered_hashes == 1 << POINT_HASH_BITS;
-        self.request = None;
-    }
-
-    pub(crate) fn note_stored(&mut self, key: &[u8]) {
-        self.pages.note_stored(key);
     }
 
     pub(crate) fn is_complete(&self) -> bool {
-        self.pages.is_complete()
+        let is_covered = self.covered_hashes + self.completed_hashes() >= ALL_HASHES;
+        is_covered && !self.skips_difference && !self.has_gap && self.unstored.0.is_empty()
     }
 }
 

@@ -11,7 +11,6 @@ use crate::{
     knob,
     records::tree::{HashSpan, Item, RangeSums, Sum},
     records::{list_end::ListEnd, slot::Slot, storage::JobId},
-    time::hlc::Hlc,
 };
 use alloc::{collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
@@ -20,7 +19,7 @@ use bytes::Bytes;
 const AUDITS_PER_PEER: Knob = knob!(AUDITS_PER_PEER, 8, 3..=4);
 /// An audit is dropped after this long without a request.
 const IDLE_MS: u64 = 60_000;
-/// The same for a copy that has not ended, because an operator may pause a layout change.
+/// The same between pages of records, which a new pass would all send again. A page may take long, and an operator may pause a layout change.
 const COPY_IDLE_MS: u64 = 24 * 3_600_000;
 /// A mismatch that does not recur is reported for this long, unless the transfer succeeds before.
 const REPORTED_MS: u64 = 300_000;
@@ -31,10 +30,8 @@ const EXPIRY_PERIOD_MS: u64 = 1_000;
 pub(crate) enum TransferKind {
     /// All records, for a rebuild or a layout change.
     Copy,
-    /// The records that have changed after this time, for a rebuild.
-    Newer(Hlc),
-    /// The lists of keys in this session.
-    Lists(u64),
+    /// What another filter covers, for the fetch with this number.
+    Part(u64),
 }
 
 /// Identifies a transfer at its sender.
@@ -62,7 +59,8 @@ enum Audit {
 struct OpenAudit {
     transfer: Transfer,
     audit: Audit,
-    expires_ms: u64,
+    used_ms: u64,
+    idle_ms: u64,
 }
 
 /// Both maps have a few entries at most for each slot and other holder.
@@ -109,42 +107,34 @@ impl Audits {
         }
     }
 
-    /// Whether a page in key order may be sent with these records and this end.
+    /// Whether a page in key order may be sent with these records and this end. Returns the sum of all records that were not sent. If the
+    /// transfer `may_omit` some, the receiver judges that sum.
     pub(crate) fn end_page(
         &mut self,
         transfer: Transfer,
         job: JobId,
         sent: &[HashedItem],
         end: &ListEnd<Bytes>,
-    ) -> Result<(), AuditFailure> {
-        let expires_ms = self.now_ms + IDLE_MS;
+        may_omit: bool,
+    ) -> Result<u128, AuditFailure> {
         let open = self.find(transfer).ok_or(AuditFailure::Inconclusive)?;
         let Audit::ByKey(audit) = &mut open.audit else { return Err(AuditFailure::Inconclusive) };
         let unsent = audit.end_page(job, sent, end)?;
+        if may_omit || transfer.kind == TransferKind::Copy {
+            open.idle_ms = COPY_IDLE_MS;
+        }
         if *end == ListEnd::Complete {
-            if unsent != 0 {
+            if unsent != 0 && !may_omit {
                 return Err(AuditFailure::Mismatch);
             }
             // A rebuild repeats its last request if it cannot store the page. That must not cost it the earlier pages.
-            open.expires_ms = expires_ms;
+            open.idle_ms = IDLE_MS;
             if audit.is_first_request() || transfer.kind != TransferKind::Copy {
                 self.remove(transfer);
             }
             self.note_match(transfer.slot, transfer.peer, TransferRole::Sender);
         }
-        Ok(())
-    }
-
-    /// Ends a page that leaves records out, and returns the sum of all that were not sent. The receiver judges it.
-    pub(crate) fn end_partial_page(
-        &mut self,
-        transfer: Transfer,
-        job: JobId,
-        sent: &[HashedItem],
-        end: &ListEnd<Bytes>,
-    ) -> Result<u128, AuditFailure> {
-        let Some(Audit::ByKey(audit)) = self.renew(transfer) else { return Err(AuditFailure::Inconclusive) };
-        audit.end_page(job, sent, end)
+        Ok(unsent)
     }
 
     /// Storage has just begun to read these spans.
@@ -224,7 +214,7 @@ impl Audits {
         self.now_ms = now_ms;
         self.mismatches.retain(|_, at_ms| now_ms < *at_ms + REPORTED_MS);
         self.open.retain(|_, audits| {
-            audits.retain(|open| now_ms < open.expires_ms);
+            audits.retain(|open| now_ms < open.used_ms + open.idle_ms);
             !audits.is_empty()
         });
     }
@@ -243,11 +233,12 @@ impl Audits {
         audits.retain(|open| open.transfer != transfer);
         let of_peer = audits.iter().enumerate().filter(|(_, open)| open.transfer.peer == transfer.peer);
         if of_peer.clone().count() >= AUDITS_PER_PEER.get()
-            && let Some((oldest, _)) = of_peer.min_by_key(|(_, open)| open.expires_ms)
+            && let Some((oldest, _)) =
+                of_peer.min_by_key(|(_, open)| (open.transfer.kind == TransferKind::Copy, open.used_ms))
         {
             audits.remove(oldest);
         }
-        audits.push(OpenAudit { transfer, audit, expires_ms: self.now_ms + IDLE_MS });
+        audits.push(OpenAudit { transfer, audit, used_ms: self.now_ms, idle_ms: IDLE_MS });
     }
 
     fn find(&mut self, transfer: Transfer) -> Option<&mut OpenAudit> {
@@ -256,10 +247,9 @@ impl Audits {
 
     /// The audit of a transfer that has made progress.
     fn renew(&mut self, transfer: Transfer) -> Option<&mut Audit> {
-        let expires_ms =
-            self.now_ms + if transfer.kind == TransferKind::Copy { COPY_IDLE_MS } else { IDLE_MS };
+        let now_ms = self.now_ms;
         let open = self.find(transfer)?;
-        open.expires_ms = expires_ms;
+        open.used_ms = now_ms;
         Some(&mut open.audit)
     }
 }
@@ -270,7 +260,7 @@ mod tests {
     use crate::records::version::{DigestKey, Record};
 
     fn transfer(session: u64) -> Transfer {
-        Transfer { slot: Slot::FIRST, peer: MemberNumber(2), kind: TransferKind::Lists(session) }
+        Transfer { slot: Slot::FIRST, peer: MemberNumber(2), kind: TransferKind::Part(session) }
     }
 
     fn begin(audits: &mut Audits, session: u64) {
@@ -279,7 +269,7 @@ mod tests {
     }
 
     fn end(audits: &mut Audits, session: u64) -> Result<(), AuditFailure> {
-        audits.end_page(transfer(session), JobId(session), &[], &ListEnd::Complete)
+        audits.end_page(transfer(session), JobId(session), &[], &ListEnd::Complete, false).map(drop)
     }
 
     #[test]

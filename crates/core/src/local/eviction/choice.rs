@@ -83,7 +83,7 @@ impl Order {
     /// `None`: the key must not be evicted.
     pub fn rank(self, key: &[u8], record: &Record) -> Option<Rank> {
         let is_pinned = StoredKey::parse(key) == StoredKey::Internal || record.lock().is_some();
-        if is_pinned || record.versions.is_empty() || self.is_new(record) {
+        if is_pinned || !record.has_value() || self.is_new(record) {
             return None;
         }
         let last_expiry = record.versions.iter().try_fold(0, |last, it| Some(it.expires_ms?.max(last)));

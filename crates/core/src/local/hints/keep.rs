@@ -227,7 +227,12 @@ impl Hints {
 
     /// Stores the hints for a key. `None`: they are too large. The same batch raises the slot
     /// metadata above all dropped hints.
-    fn store(&mut self, stored: &StoredHints, after: &mut KeyHints, cx: &mut Context<'_>) -> Option<Lsn> {
+    pub(super) fn store(
+        &mut self,
+        stored: &StoredHints,
+        after: &mut KeyHints,
+        cx: &mut Context<'_>,
+    ) -> Option<Lsn> {
         // New hints too: they may supersede older ones, and the time of a write does not tell under which layout it was acknowledged.
         after.add_targets(&self.added_targets(stored.slot, cx));
         let (place, before) = (stored.slot.hints(), &stored.held);
@@ -251,6 +256,7 @@ impl Hints {
         }
         let lsn = cx.keep_hints(place, &stored.key, (&encoded, live), &old, &meta);
         self.ledger.change(stored.slot, before, after);
+        self.expiring.note(stored.slot, after);
         Some(lsn)
     }
 }

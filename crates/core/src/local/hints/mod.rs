@@ -5,19 +5,21 @@
 //! | `key_hints` | the hints for one key, each with the owners that it is for |
 //! | `ledger` | how many hints are held for each owner, and admission of more |
 //! | `keep` | all updates of stored hints |
+//! | `expired` | freeing the values of hints that have expired |
 //! | `moving` | new targets for hints when the layout changes |
 //! | `promise` | the time below which this server creates and accepts no hints |
 //! | `replay` | deliveries to owners that are back, within the credit that they grant |
 //! | `behind` | slots in which an owner has missed a write that no stand-in holds for it |
 //! | `receive` | how an owner accepts delivered hints |
 //!
-//! What always holds: a hint is the unchanged write. It is dropped for an owner when the owner has it on disk or has
+//! What always holds: a hint is the unchanged write, until its value expires. It is dropped for an owner when the owner has it on disk or has
 //! settled it (rule R6), or when a later hint includes it. The same batch raises the slot metadata above all hints that
 //! are dropped, so that this server never uses their counters again.
 //!
 //! This module does not choose stand-ins and counts no acknowledgements: the coordinator does.
 
 mod behind;
+mod expired;
 mod keep;
 mod key_hints;
 mod ledger;
@@ -39,6 +41,7 @@ use crate::{
 };
 use alloc::collections::BTreeMap;
 use behind::Behind;
+use expired::ExpiringHints;
 use ledger::Ledger;
 use moving::Retargeting;
 use receive::Receiving;
@@ -49,6 +52,7 @@ use replay::Replays;
 pub(crate) struct Hints {
     ledger: Ledger,
     behind: Behind,
+    expiring: ExpiringHints,
     replays: Replays,
     receiving: Receiving,
     /// Pages that are being read, with their purpose.

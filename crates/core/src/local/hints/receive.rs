@@ -14,7 +14,11 @@ use crate::{
     membership::liveness::Liveness,
     protocol::message::{Body, Delivered, OpId, WriteVerdict},
     protocol::task::{Receipt, Task, Waiter},
-    records::{slot::Slot, storage::SpaceUse, version::Write},
+    records::{
+        slot::Slot,
+        storage::SpaceUse,
+        version::{Payload, Write},
+    },
 };
 use alloc::{
     boxed::Box,
@@ -100,7 +104,10 @@ impl Hints {
         cx: &mut Context<'_>,
     ) {
         let known = current.record.seen.contains(write.dot);
-        let admitted = cx.storage().admits_for(SpaceUse::of_write(write.has_value())).is_ok();
+        let admitted = cx
+            .storage()
+            .admits_for(SpaceUse::of_write(matches!(write.payload, Payload::Value { .. })))
+            .is_ok();
         let (verdict, lsn) = match transfers::store(|cx| cx.take(slot, write, current, admitted), cx) {
             Ok((lsn, _)) => (Delivered::Done, lsn),
             // Every owner refuses so old a write: the GC round that raised the write fence has settled the write.

@@ -40,6 +40,8 @@ pub(super) enum PagePurpose {
     Walk(MemberNumber),
     /// To give the hints more targets.
     Retarget,
+    /// To free the values that have expired.
+    Free,
 }
 
 /// All deliveries of a shard.
@@ -129,6 +131,7 @@ impl Hints {
         }
         self.count_hints(cx);
         self.advance_retargeting(cx);
+        self.check_expiries(cx);
         self.time_out_deliveries(cx);
         self.notify_behind(cx);
         let targets: Vec<MemberNumber> = self.ledger.targets().map(|(target, _)| target).collect();
@@ -174,6 +177,7 @@ impl Hints {
             }
             PagePurpose::Walk(target) => self.take_walk_page(target, page, cx),
             PagePurpose::Retarget => self.retarget_page(page, cx),
+            PagePurpose::Free => self.take_expiring_page(page, cx),
         }
         true
     }
@@ -185,8 +189,10 @@ impl Hints {
         let (records, progress) = replays.counted.read(page);
         replays.counted_records += records.len() as u64;
         // Damaged hints are not counted. The owners get these writes by anti-entropy.
-        let held = records.iter().filter_map(|(_, record)| KeyHints::decode(record.clone()).ok());
-        held.for_each(|held| held.hints.iter().for_each(|hint| self.ledger.add(slot, hint)));
+        for held in records.iter().filter_map(|(_, record)| KeyHints::decode(record.clone()).ok()) {
+            held.hints.iter().for_each(|hint| self.ledger.add(slot, hint));
+            self.expiring.note(slot, &held);
+        }
         match progress {
             Progress::More => {}
             Progress::Retry => replays.count_paused_until_ms = cx.now.mono_ms + HINT_REST_MS,
@@ -342,7 +348,8 @@ impl Hints {
         if let Some(walk) = self.replays.walks.get_mut(&from) {
             // With a credit of 0 nothing would be sent, so the owner could never answer with a higher one.
             walk.credit_bytes = (credit_bytes as usize).max(1);
-            if verdicts.contains(&Delivered::Refused) {
+            // The removal of a hint may wait for the disk, and the next pass would send the hint again.
+            if verdicts.contains(&Delivered::Refused) || walk.slot.is_none() {
                 walk.paused_until_ms = cx.now.mono_ms + HINT_REST_MS;
             }
         }
@@ -371,7 +378,12 @@ impl Hints {
     /// Times out unacknowledged deliveries. Their hints will be sent again.
     fn time_out_deliveries(&mut self, cx: &mut Context<'_>) {
         let now_ms = cx.now.mono_ms;
-        let late = |delivery: &Delivery| delivery.sent_ms + DELIVERY_TIMEOUT_MS <= now_ms;
+        let late = |&Delivery { target, sent_ms, bytes, .. }: &Delivery| {
+            // Nothing is lost on a link that has stayed up, but it may be narrow.
+            let transit_ms =
+                if cx.liveness.is_live_since(target, sent_ms) { transfers::transit_ms(bytes) } else { 0 };
+            sent_ms + DELIVERY_TIMEOUT_MS + transit_ms <= now_ms
+        };
         let open = self.replays.deliveries.iter();
         let late: Vec<(OpId, MemberNumber)> =
             open.filter(|(_, it)| late(it)).map(|(&op, it)| (op, it.target)).collect();

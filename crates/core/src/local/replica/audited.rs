@@ -3,7 +3,7 @@
 use super::Context;
 use crate::{
     base::ids::MemberNumber,
-    local::audit::{AuditFailure, HashedItem, Transfer, TransferKind, TransferRole},
+    local::audit::{AuditFailure, HashedItem, Transfer, TransferRole},
     protocol::outbox::Event,
     records::storage::{JobId, KeyScope, PageKind, PageLimit},
     records::tree::{self, HashSpan},
@@ -29,9 +29,6 @@ impl Transfer {
         names: &[u64],
         cx: &mut Context<'_>,
     ) -> Result<Option<Bytes>, AuditFailure> {
-        if cx.replica.removals.is_running(self.slot) {
-            return Err(AuditFailure::Inconclusive);
-        }
         if after.as_ref().is_some_and(|after| cx.replica.audits.resume(self, after)) {
             return Ok(after);
         }
@@ -46,14 +43,13 @@ impl Transfer {
         Ok(None)
     }
 
-    pub(crate) fn read_page(self, after: Option<Bytes>, limit: PageLimit, cx: &mut Context<'_>) -> JobId {
-        let kind = match self.kind {
-            TransferKind::Newer(since) if since >= cx.watermarks(self.slot).watermark => {
-                PageKind::Newer(since)
-            }
-            TransferKind::Copy => PageKind::Bulk,
-            _ => PageKind::Plain,
-        };
+    pub(crate) fn read_page(
+        self,
+        kind: PageKind,
+        after: Option<Bytes>,
+        limit: PageLimit,
+        cx: &mut Context<'_>,
+    ) -> JobId {
         let job = cx.page_for(kind, self.slot, after, limit);
         cx.replica.audits.begin_page(self, job);
         job
@@ -72,27 +68,18 @@ impl Transfer {
         job
     }
 
-    /// Whether the result of [`Transfer::read_page`] may be sent with these records and this end.
+    /// Whether the result of [`Transfer::read_page`] may be sent with these records and this end. Returns the sum of the records that
+    /// were not sent, if the transfer `may_omit` some.
     pub(crate) fn check_page(
         self,
         job: JobId,
         sent: &[HashedItem],
         end: &ListEnd<Bytes>,
-        cx: &mut Context<'_>,
-    ) -> Result<(), AuditFailure> {
-        let result = cx.replica.audits.end_page(self, job, sent, end);
-        self.act_on(result, cx)
-    }
-
-    /// For a transfer that leaves records out: the sum of all records that it has not sent, once these are sent.
-    pub(crate) fn unsent_after(
-        self,
-        job: JobId,
-        sent: &[HashedItem],
-        end: &ListEnd<Bytes>,
+        may_omit: bool,
         cx: &mut Context<'_>,
     ) -> Result<u128, AuditFailure> {
-        cx.replica.audits.end_partial_page(self, job, sent, end)
+        let result = cx.replica.audits.end_page(self, job, sent, end, may_omit);
+        self.act_on(result.map(drop), cx).map(|()| result.ok().filter(|_| may_omit).unwrap_or(0))
     }
 
     /// Like [`Transfer::check_page`], for [`Transfer::read_spans`].

@@ -12,7 +12,7 @@ use crate::{
     base::copies::Copies,
     base::ids::{Lsn, MemberNumber},
     bug::Bug,
-    limits::{RECORD_BYTES, TREE_DEPTH},
+    limits::{CLOCK_AHEAD_MS, RECORD_BYTES, TREE_DEPTH},
     local::replica::DecisionWaiters,
     local::replica::Trees,
     protocol::message::{Body, OpId, ReadVerdict, Terms},
@@ -305,7 +305,10 @@ pub(crate) fn store_overwrite(
 #[inline(never)]
 fn check_proof<'a>(slot: Slot, bytes: &'a [u8], cx: &Context<'_>) -> Option<(bool, &'a [u8])> {
     let (proof, rest) = SumProof::decode(bytes)?;
-    let holds = cx.store.sums(slot).is_some_and(|sums| proof.holds_for(&sums));
+    // A freed value has the same digest, but does not count as a key (rule R140).
+    let freed_until_ms = cx.clock.read(cx.now).wall_ms() + cx.clock.lead_ms(cx.now).min(CLOCK_AHEAD_MS);
+    let holds = proof.bucket_end().is_none_or(|end| end.wall_ms() > freed_until_ms)
+        && cx.store.sums(slot).is_some_and(|sums| proof.holds_for(&sums));
     Some((holds || cx.config.bug.is(Bug::SumNotCompared), rest))
 }
 

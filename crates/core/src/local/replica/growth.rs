@@ -70,7 +70,7 @@ impl Growth {
                 let value = Entry::new(bytes.clone(), None, *typed);
                 Lock::of(&value).map_or(Effect::Set(value), |lock| lock.after)
             }
-            Payload::Delete => Effect::Delete,
+            Payload::Freed { .. } | Payload::Delete => Effect::Delete,
         };
         // These writes let a transaction go on to its deletes, and leave no allowance for other keys.
         if is_record || write.is_lock() && !matches!(after, Effect::Set(_)) {

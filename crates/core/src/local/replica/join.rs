@@ -247,7 +247,7 @@ impl Context<'_> {
         if !changed {
             return Ok((current.lsn, verdict));
         }
-        let usage = if current.record.versions.is_empty() { SpaceUse::Delete } else { usage };
+        let usage = if current.record.has_value() { usage } else { SpaceUse::Delete };
         if self.store.admits_for(usage.for_key(key)).is_err() {
             return Err(RepairVerdict::Refused);
         }

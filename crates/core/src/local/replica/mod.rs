@@ -18,6 +18,7 @@
 //! | `quorum` | how many answers a level needs, also by data centre |
 //! | `trees` | the sums of slots, which are counted again from time to time |
 //! | `size`, `quota` | the bytes of namespaces; their limits and their eviction |
+//! | `freed` | taking expired values out of their records |
 //! | `flushes`, `flush_removal`, `names` | the flush markers of namespaces; the removal of their flushed records; the names of their keys, in memory |
 //! | `uses` | which keys were used, for LRU and LFU |
 //! | `observers`, `expiries` | the namespaces with notifications or tracking, and when their keys expire |
@@ -27,6 +28,7 @@
 //! | `reader` | reading a slot page by page, past damage |
 //! | `bulk` | filling an empty slot without lookups and log entries |
 //! | `transfers` | the budget of background transfers |
+//! | `questions` | what repair has asked of other owners, and how much their links take |
 //! | `audited` | reading pages for a peer under an audit |
 //! | `backlog` | the slots that lack writes after an absence |
 //! | `pinning` | what a snapshot pins |
@@ -36,7 +38,7 @@
 
 mod context;
 mod proven_reads;
-mod quorum;
+pub(crate) mod quorum;
 
 mod audited;
 mod backlog;
@@ -45,6 +47,7 @@ mod expiries;
 pub(crate) mod fast;
 mod flush_removal;
 mod flushes;
+pub(crate) mod freed;
 mod growth;
 mod join;
 mod key_hash;
@@ -53,6 +56,7 @@ mod observers;
 mod offers;
 mod pinning;
 pub(crate) mod places;
+mod questions;
 pub(crate) mod quota;
 mod range_sums;
 mod reader;
@@ -83,6 +87,7 @@ pub(crate) use offers::Offers;
 pub(crate) use places::summed_slots;
 pub(crate) use proposals::Leases;
 pub use proposals::NamespaceReadStats;
+pub(crate) use questions::{Questions, Throttle, is_moving_here};
 pub(crate) use reader::{Cursor, Progress};
 pub(crate) use record::Current;
 pub(crate) use slot_meta::Partial;
@@ -110,6 +115,7 @@ pub(crate) struct Replica {
     trees: Trees,
     pub(crate) transfers: TransferScheduler,
     pub(crate) audits: Audits,
+    pub(crate) questions: Questions,
     pub(crate) backlog: backlog::Backlog,
     pub(crate) acceptor: Acceptor,
     pub(crate) leases: Leases,

@@ -139,6 +139,29 @@ impl Context<'_> {
 
     /// The data centres in which a level needs a majority of the owners.
     fn parts(&self, layout: &Layout, slot: Slot, need: Need) -> SmallVec<DcPart, 4> {
+        DcPart::all(layout, slot, need, self.own_dc(layout))
+    }
+}
+
+/// Whether those owners of a slot that `count` are enough for a request of the server `me`, under this layout alone.
+pub(crate) fn are_enough(
+    layout: &Layout,
+    slot: Slot,
+    need: Need,
+    me: MemberNumber,
+    count: impl Fn(MemberNumber) -> bool,
+) -> bool {
+    let owners = || layout.owners(slot).iter().copied().filter(|owner| count(*owner));
+    let is_met = |part: &DcPart| owners().filter(|it| layout.dc(*it) == Some(part.dc)).count() >= part.needed;
+    match need.is_by_dc() {
+        true => DcPart::all(layout, slot, need, layout.dc(me)).iter().all(is_met),
+        false => owners().count() >= need.of(layout.replicas()),
+    }
+}
+
+impl DcPart {
+    /// `own`: the data centre of the client's server.
+    fn all(layout: &Layout, slot: Slot, need: Need, own: Option<u16>) -> SmallVec<DcPart, 4> {
         let mut parts = SmallVec::<DcPart, 4>::new();
         for dc in layout.owners(slot).iter().filter_map(|owner| layout.dc(*owner)) {
             match parts.iter_mut().find(|part| part.dc == dc) {
@@ -148,7 +171,6 @@ impl Context<'_> {
         }
         if need == Need::LocalQuorum {
             // If a data centre has no owner of the slot, all its servers must choose the same other data centre.
-            let own = self.own_dc(layout);
             let used = parts.iter().find(|part| Some(part.dc) == own).or(parts.first()).map(|part| part.dc);
             parts.retain(|part| Some(part.dc) == used);
         }

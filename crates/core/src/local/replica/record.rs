@@ -44,7 +44,7 @@ impl Current {
 /// A record before a change, as far as [`Context::keep`] needs it.
 pub(crate) struct Before {
     encoded: Bytes,
-    had_versions: bool,
+    had_value: bool,
     item: Item,
     bytes: i64,
 }
@@ -71,7 +71,7 @@ impl Context<'_> {
     pub(crate) fn before(&self, slot: Slot, key: &[u8], current: &Current) -> Before {
         Before {
             encoded: current.encoded.clone(),
-            had_versions: !current.record.versions.is_empty(),
+            had_value: current.record.has_value(),
             item: self.item(slot, key, &current.record),
             bytes: size::of_record(key, &current.record),
         }
@@ -112,7 +112,7 @@ impl Context<'_> {
             before.is_within(new) || self.config.bug != Bug::None,
             "nothing seen is unlearned"
         );
-        let live = i8::from(!new.versions.is_empty()) - i8::from(before.had_versions);
+        let live = i8::from(new.has_value()) - i8::from(before.had_value);
         let mut encoded = core::mem::take(&mut self.replica.scratch);
         encoded.clear();
         new.encode(&mut encoded);
@@ -137,13 +137,13 @@ impl Context<'_> {
         if let Ok(lsn) = lsn {
             NameIndexes::record_changed(slot, key, || Cow::Borrowed(new), self);
             self.record_changed(slot, key, new, lsn);
-            if !new.versions.is_empty() {
+            if new.has_value() {
                 self.value_stored(slot, key, &encoded);
             }
             NotedTransactions::record_changed(slot, key, new, self);
         }
         // The buffer is reused for the next record. After a delete a large buffer is freed, because it may still contain the deleted value.
-        if !new.versions.is_empty() || encoded.capacity() <= SCRATCH_BYTES {
+        if new.has_value() || encoded.capacity() <= SCRATCH_BYTES {
             self.replica.scratch = encoded;
         }
         lsn
@@ -152,7 +152,7 @@ impl Context<'_> {
     /// Removes a record that has no live version. The slot metadata remembers the highest counter of this server in it
     /// (rule R16).
     pub(crate) fn forget(&mut self, slot: Slot, key: &[u8], current: &Current) {
-        let live = -i8::from(!current.record.versions.is_empty());
+        let live = -i8::from(current.record.has_value());
         let old = self.item(slot, key, &current.record);
         let sums = Trees::changed(slot, key, live, old, Item::default(), self);
         NameIndexes::record_changed(slot, key, Cow::default, self);

@@ -27,6 +27,13 @@ pub(crate) struct Partial {
     pub(crate) void_below: Lsn,
 }
 
+impl Partial {
+    /// Whether the old copy of the slot is removed, and a new one is being filled.
+    pub(crate) fn has_new_copy(slot: Slot, cx: &Context<'_>) -> bool {
+        cx.replica.partials.slots.get(&slot).is_some_and(|partial| partial.void_below != Lsn(u64::MAX))
+    }
+}
+
 /// The slots of a shard that are not complete.
 #[derive(Debug, Default)]
 pub(super) struct Partials {

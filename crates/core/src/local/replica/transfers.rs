@@ -1,7 +1,7 @@
 //! How state machines use the [scheduler of background transfers](crate::base::transfers).
 
 use super::Context;
-use crate::limits::EXCHANGE_BYTES;
+use crate::limits::{EXCHANGE_BYTES, PULL_PAGE_BYTES, PULL_WINDOW_BYTES, SLOWEST_LINK_RATE};
 
 /// Time passed: refills the budget of transfers, and the one for fetches from other data centres.
 pub(crate) fn refill(cx: &mut Context<'_>) {
@@ -11,12 +11,33 @@ pub(crate) fn refill(cx: &mut Context<'_>) {
 
 /// Whether a step of a background transfer may begin. If not, the caller asks again at the next tick.
 pub(crate) fn may_step(cx: &Context<'_>) -> bool {
-    may_step_beside(0, cx)
+    cx.replica.transfers.allows(0)
 }
 
-/// The same for a caller whose steps in flight will cost about this many bytes.
-pub(crate) fn may_step_beside(pending_bytes: usize, cx: &Context<'_>) -> bool {
-    cx.replica.transfers.allows(pending_bytes)
+/// The same for a page that is read for a peer, beside reads that will cost about this many bytes.
+pub(crate) fn may_read_beside(pending_bytes: usize, cx: &Context<'_>) -> bool {
+    cx.replica.transfers.allows(pending_bytes) && pending_bytes < most_pending_bytes(cx)
+}
+
+/// The same for a question to a peer. Open questions may exceed the budget, or a long round trip would limit the rate.
+pub(crate) fn may_ask_beside(pending_bytes: usize, cx: &Context<'_>) -> bool {
+    may_step(cx) && pending_bytes < most_pending_bytes(cx)
+}
+
+/// Pages that arrive together are handled together, while requests wait. But a link between data centres needs many in flight.
+fn most_pending_bytes(cx: &Context<'_>) -> usize {
+    let most = PULL_WINDOW_BYTES.get() / if cx.load.serving && cx.layout.has_one_dc() { 4 } else { 1 };
+    most.min(cx.replica.transfers.window_bytes())
+}
+
+/// How long these bytes may be on a link that is up.
+pub(crate) fn transit_ms(bytes: usize) -> u64 {
+    bytes as u64 / SLOWEST_LINK_RATE
+}
+
+/// Charges an answer with this content.
+pub(crate) fn charge_page(bytes: usize, cx: &mut Context<'_>) {
+    charge(bytes + PULL_PAGE_BYTES, cx);
 }
 
 /// Charges bytes that were read for a peer or received from one.
@@ -27,11 +48,6 @@ pub(crate) fn charge(bytes: usize, cx: &mut Context<'_>) {
 /// The size of a page that keeps no request waiting for long.
 pub(crate) fn step_bytes(cx: &Context<'_>) -> usize {
     cx.replica.transfers.step_bytes().min(EXCHANGE_BYTES.get())
-}
-
-/// How many bytes may be requested and not charged yet.
-pub(crate) fn window_bytes(cx: &Context<'_>) -> usize {
-    cx.replica.transfers.window_bytes()
 }
 
 /// Stores what a transfer has brought, so that it does not count as writes of clients.

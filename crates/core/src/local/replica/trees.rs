@@ -161,6 +161,7 @@ impl Trees {
         }
         if let Some(end) = new.ends()
             && cx.config.gc
+            && old.digest != new.digest
             && cx.expires_soon(end)
         {
             cx.queue_step(Step::Expires(slot, key.into(), end));
@@ -190,6 +191,26 @@ impl Trees {
         if cx.config.anti_entropy {
             Trees::check_large_slots(cx);
         }
+        Trees::advance_urgent(cx);
+        if !cx.replica.trees.pace.is_due(cx.now.mono_ms) || !cx.config.anti_entropy {
+            return;
+        }
+        if cx.replica.trees.regular.is_none() {
+            cx.replica.trees.regular = Trees::next_regular_slot(cx).map(|slot| Trees::begin_count(slot, cx));
+        }
+        let trees = &mut cx.replica.trees;
+        match &mut trees.regular {
+            Some(count) if count.job.is_some() => {}
+            Some(count) => {
+                if trees.pace.admits(cx.now.mono_ms, cx.load.busy, cx.store.page_is_costly(count.slot)) {
+                    count.ask(cx.store);
+                }
+            }
+            None => trees.pace.skip(cx.now.mono_ms),
+        }
+    }
+
+    fn advance_urgent(cx: &mut Context<'_>) {
         while cx.replica.trees.urgent.is_none()
             && let Some((slot, keys)) = cx.replica.trees.presized.pop_first()
         {
@@ -208,22 +229,6 @@ impl Trees {
         // Records that a filter drops meanwhile would stay in the count.
         cx.replica.trees.urgent.take_if(|count| cx.store.is_filtering(count.slot));
         Trees::continue_urgent_count(cx);
-        if !cx.replica.trees.pace.is_due(cx.now.mono_ms) || !cx.config.anti_entropy {
-            return;
-        }
-        if cx.replica.trees.regular.is_none() {
-            cx.replica.trees.regular = Trees::next_regular_slot(cx).map(|slot| Trees::begin_count(slot, cx));
-        }
-        let trees = &mut cx.replica.trees;
-        match &mut trees.regular {
-            Some(count) if count.job.is_some() => {}
-            Some(count) => {
-                if trees.pace.admits(cx.now.mono_ms, cx.load.busy, cx.store.page_is_costly(count.slot)) {
-                    count.ask(cx.store);
-                }
-            }
-            None => trees.pace.skip(cx.now.mono_ms),
-        }
     }
 
     fn continue_urgent_count(cx: &mut Context<'_>) {
@@ -394,7 +399,11 @@ impl Trees {
                 cx.replica.trees.urgent = Some(count);
                 Trees::continue_urgent_count(cx);
             }
-            Ok(PageEnd::Done) => Trees::count_done(count, cx),
+            Ok(PageEnd::Done) => {
+                Trees::count_done(count, cx);
+                // Thousands of slots may lack their sums, and no other owner gets records from them meanwhile.
+                Trees::advance_urgent(cx);
+            }
             Err(LoadError::Damaged | LoadError::Io) => {
                 cx.replica.trees.unreadable.insert(count.slot, cx.now.mono_ms + SCRUB_AGAIN_MS);
                 cx.replica.trees.next_ms = cx.now.mono_ms + SCRUB_PAUSE_MS;
@@ -489,11 +498,7 @@ impl Recount {
                 Some(header) => (Item::of_header(digest_key, self.slot, key, &header), header.has_version, 0),
                 None => {
                     let record = Record::decode(stored.clone()).unwrap_or_default();
-                    (
-                        cx.item(self.slot, key, &record),
-                        !record.versions.is_empty(),
-                        size::of_record(key, &record),
-                    )
+                    (cx.item(self.slot, key, &record), record.has_value(), size::of_record(key, &record))
                 }
             };
             let deltas: Deltas =

@@ -4,9 +4,9 @@
 //! has left, and the sender's hybrid logical time. A server serves requests about data only under its own epoch (rule
 //! R10).
 
-mod anti_entropy;
 mod batch;
 mod borrowed;
+mod exchange;
 mod fitness;
 mod gossip;
 mod keys;
@@ -15,13 +15,16 @@ mod rounds;
 mod verdicts;
 
 pub use crate::records::list_end::ListEnd;
-pub use anti_entropy::{Exchange, Watermarks};
 pub use batch::{
     Batch, BatchAnswer, BatchFate, BatchId, BatchRequest, CompressedBatch, HeldProposal, KeysQuestion,
     KeysReport, Purpose, SlotCheck, SlotVerdict,
 };
 pub(crate) use batch::{PROPOSALS_PER_BALLOT, ballot_of};
 pub use borrowed::{BodyRef, MessageRef, OpRef};
+pub use exchange::{
+    Answer, Asker, Declined, Exchange, Filter, KeyDigest, Pull, PulledPage, Question, QuestionId, SlotSize,
+    Watermarks,
+};
 pub use fitness::{Fitness, FitnessReport, SelfReport, Waits};
 pub use gossip::{Beat, GossipEntry, GossipMessage, GossipState, MemberLoad, MemberProgress, Suspicion};
 pub(crate) use gossip::{FRAME_BYTES, member_bytes};
@@ -128,7 +131,7 @@ impl Message {
                 | Body::Snapshot { is_answer: true, .. }
                 | Body::Report(_)
                 | Body::Unreached(_)
-        ) || matches!(&self.body, Body::Exchange(exchange) if exchange.is_answer())
+        ) || matches!(&self.body, Body::Exchange(Exchange::Answer { .. }))
     }
 }
 
@@ -419,6 +422,8 @@ pub enum Body {
         sent_ms: u64,
         /// The wall clock of the machine that answers, in milliseconds.
         wall_ms: u64,
+        /// By how much the sender has seen the clocks leap ahead in the last hour, in milliseconds.
+        leap_ms: u64,
         /// How the sender is.
         report: Box<SelfReport>,
     },

@@ -41,10 +41,9 @@ pub(crate) use name::{is_collectable, stored_collectable_from};
 pub(crate) use proof::SumProof;
 pub use ranges::RangeSums;
 pub use read_proof::{Fingerprint, ReadProof};
-pub(crate) use spans::UnreadSpans;
 pub use spans::{HashSpan, POINT_HASH_BITS, point_hash};
-pub(crate) use sums::total_of;
 pub use sums::{
     Deltas, Sum, Sums, add, are_names, bucket_ends, delta, depth, depth_for, differing, gone, holds,
     is_sound, lasting, lasting_change, only_leaves, total,
 };
+pub(crate) use sums::{buckets, buckets_written_after, total_of};

@@ -69,6 +69,20 @@ fn bucket(die_ms: u64, hi_ms: u64) -> u64 {
     FIRST_BUCKET + (((die_ms / 1_000) >> width_log2) << WIDTH_BITS | u64::from(width_log2))
 }
 
+/// Whether the records of a bucket were written after `after_ms`. Those of a bucket near the time `hint` count as written then.
+pub(super) fn is_written_after(name: u64, after_ms: u64, hint: Hlc) -> bool {
+    let Some((start_ms, end_ms)) =
+        start(name).zip(end(name)).map(|(from, to)| (from.wall_ms(), to.wall_ms()))
+    else {
+        return false;
+    };
+    let width_ms = 1_000 << LEAST_WIDTH_LOG2;
+    // A record that dies 32 widths after its write is in a wider bucket.
+    let has_late_writes = start_ms > after_ms + 32 * width_ms;
+    let is_near_hint = hint.wall_ms() > after_ms && start_ms.abs_diff(hint.wall_ms()) <= 2 * width_ms;
+    end_ms - start_ms == width_ms && (has_late_writes || is_near_hint && end_ms > after_ms)
+}
+
 /// The time from which a record has no live version, in wall-clock milliseconds. `None` if it has a version that does not expire. While a
 /// client may retry a read-modify-write, the record counts as alive.
 pub fn die(record: &Record) -> Option<u64> {

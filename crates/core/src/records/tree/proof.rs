@@ -2,7 +2,12 @@
 //!
 //! A sum adds up keyed hashes of records. So an owner whose sum equals the coordinator's has the same records in that sum.
 
-use super::{Item, Sum, name::records, sums::value_of};
+use super::{
+    Item, Sum,
+    name::{end, records},
+    sums::value_of,
+};
+use crate::time::hlc::Hlc;
 use alloc::vec::Vec;
 
 /// The leaf or bucket that an overwritten record was in, before the write.
@@ -21,6 +26,11 @@ impl SumProof {
     /// Whether a slot with these sums has the record. False also if its tree is too shallow to tell.
     pub(crate) fn holds_for(&self, sums: &[Sum]) -> bool {
         records(self.sum.value) > 0 && value_of(sums, self.sum.name) == self.sum.value
+    }
+
+    /// `None` for a leaf.
+    pub(crate) fn bucket_end(&self) -> Option<Hlc> {
+        end(self.sum.name)
     }
 
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {

@@ -1,6 +1,6 @@
 //! The list of sums of a slot: changes, totals, comparison.
 
-use super::name::{FIRST_BUCKET, Item, depth_of, end, records, start};
+use super::name::{FIRST_BUCKET, Item, depth_of, end, is_written_after, records, start};
 use crate::{
     limits::{TREE_DEPTH, TREE_DEPTH_LEAST, TREE_SPLIT_KEYS},
     time::hlc::Hlc,
@@ -168,6 +168,21 @@ fn depth_of_any(sums: &[Sum]) -> Option<u8> {
 /// The ends of all buckets of a slot, in no particular order.
 pub fn bucket_ends(sums: &[Sum]) -> impl Iterator<Item = Hlc> + '_ {
     sums.iter().rev().map_while(|sum| end(sum.name))
+}
+
+/// The end of each bucket of a slot, with its number of records.
+pub(crate) fn buckets(sums: &[Sum]) -> impl Iterator<Item = (Hlc, u64)> + '_ {
+    sums.iter().rev().map_while(|sum| Some((end(sum.name)?, records(sum.value))))
+}
+
+/// Those of the [`buckets`] whose records were written after `after_ms`. `hint`: a time at which writes are likely.
+pub(crate) fn buckets_written_after(
+    sums: &[Sum],
+    after_ms: u64,
+    hint: Hlc,
+) -> impl Iterator<Item = (Hlc, u64)> + '_ {
+    let named = sums.iter().rev().zip(buckets(sums));
+    named.filter(move |(sum, _)| is_written_after(sum.name, after_ms, hint)).map(|(_, bucket)| bucket)
 }
 
 /// About how many records are deleted or have expired: all records in buckets that have started. Some of them may expire only at the end of

@@ -33,7 +33,7 @@ impl RecordHeader {
             Payload::Value { expires_ms, .. } => (true, expires_ms),
             // The slow path has further duties for other keys.
             Payload::Delete if is_sharded_client_key(&write.key) => (false, None),
-            Payload::Delete => return None,
+            Payload::Delete | Payload::Freed { .. } => return None,
         };
         let is_plain = write.kind == Kind::Register
             && !dot.actor.decides()

@@ -121,6 +121,12 @@ impl Record {
         self.versions.is_empty() && !self.seen.is_empty()
     }
 
+    /// Whether a version has its bytes, even if it has expired. Then the key is counted.
+    #[inline]
+    pub fn has_value(&self) -> bool {
+        self.versions.iter().any(|version| matches!(version.value, Value::Bytes(_)))
+    }
+
     /// All dots that the record has ever included, except the dots of its current causal versions.
     pub fn seen_without_causal(&self) -> DotSet {
         let causal = self.versions.iter().filter(|version| version.kind == Kind::Causal);

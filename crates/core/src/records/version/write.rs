@@ -23,6 +23,13 @@ pub enum Payload {
         /// As in [`Entry`].
         typed: bool,
     },
+    /// Writes a value that has expired, without its bytes (rule R140). No client sends it, and nothing proposes it.
+    Freed {
+        /// When the value has expired, in wall-clock milliseconds.
+        expires_ms: u64,
+        /// As in [`Entry`].
+        typed: bool,
+    },
     /// Deletes versions.
     Delete,
 }
@@ -109,7 +116,7 @@ impl Write {
     pub(crate) fn value_bytes(&self) -> usize {
         match &self.payload {
             Payload::Value { bytes, .. } => bytes.len(),
-            Payload::Delete => 0,
+            Payload::Freed { .. } | Payload::Delete => 0,
         }
     }
 
@@ -123,24 +130,30 @@ impl Write {
         matches!(&self.payload, Payload::Value { bytes, typed: true, .. } if bytes.first() == Some(&super::LOCK_TYPE))
     }
 
-    /// Whether it writes a value.
+    /// Whether it creates a version.
     pub(crate) fn has_value(&self) -> bool {
-        matches!(self.payload, Payload::Value { .. })
+        !matches!(self.payload, Payload::Delete)
     }
 
     /// The version that it creates, if it writes a value.
     pub(super) fn version(&self) -> Option<Version> {
-        let Payload::Value { bytes, expires_ms, typed } = &self.payload else { return None };
+        let (value, expires_ms, typed) = match self.payload {
+            Payload::Value { ref bytes, expires_ms, typed } => {
+                (Value::Bytes(bytes.clone()), expires_ms, typed)
+            }
+            Payload::Freed { expires_ms, typed } => (Value::Freed, Some(expires_ms), typed),
+            Payload::Delete => return None,
+        };
         Some(Version {
             is_found_alive: false,
             dot: self.dot,
             ctx: self.ctx.clone(),
             time: self.time,
-            expires_ms: *expires_ms,
+            expires_ms,
             kind: self.kind,
             cmark: (self.kind == Kind::Causal || self.dot.actor.decides()).then_some(self.cmark),
-            value: Value::Bytes(bytes.clone()),
-            typed: *typed,
+            value,
+            typed,
         })
     }
 
@@ -201,7 +214,8 @@ impl Write {
         let lo = range.lo.max(version.ctx.top(actor) + 1).min(counter);
         let mut seen = version.ctx.clone();
         seen.add_range(actor, lo, counter);
-        if version.kind != Kind::Register || seen != record.seen || record.retries.is_some() {
+        let is_plain = version.kind == Kind::Register && version.value != Value::Freed;
+        if !is_plain || seen != record.seen || record.retries.is_some() {
             return None;
         }
         Some(Write { lo, ..Write::again(&key, &record, version, epoch)? })
@@ -226,9 +240,12 @@ impl Write {
     }
 
     /// The write that created a version of a record. Unlike the original, it has the given epoch, which no replica checks, and claims
-    /// counters below its own only if it was decided. `None`: the value was freed, or it is not known which plain writes the writer had seen.
+    /// counters below its own only if it was decided. `None`: it is not known which plain writes the writer had seen.
     pub fn again(key: &Bytes, record: &Record, version: &Version, epoch: Epoch) -> Option<Write> {
-        let payload = version.entry()?.into();
+        let payload = match version.entry() {
+            Some(entry) => entry.into(),
+            None => Payload::Freed { expires_ms: version.expires_ms?, typed: version.typed },
+        };
         let cmark = match version.kind {
             // The writer's mark is not needed: the write's own time and dot are above it.
             Kind::Register if !version.dot.actor.decides() => None,
@@ -267,6 +284,9 @@ impl Record {
         let fresh = if self.seen.contains(write.dot) { None } else { write.version() };
         let has_value = write.has_value();
         self.versions.retain(|mine| if mine.dot == write.dot { has_value } else { !write.covers(mine.dot) });
+        if matches!(write.payload, Payload::Freed { .. }) {
+            self.versions.iter_mut().filter(|it| it.dot == write.dot).for_each(|it| it.value = Value::Freed);
+        }
         self.seen.union(&write.ctx);
         self.seen.add_range(write.dot.actor, write.lo, write.dot.counter);
         self.mark = self.mark.max(write.mark());

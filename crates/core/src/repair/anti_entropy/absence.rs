@@ -77,7 +77,7 @@ impl AbsenceDetector {
         self.note_tick(cx.acceptor().expects_delays(self.ticked_ms), now_ms);
         if 2 * live > members.len()
             && cx.storage().admits().is_ok()
-            && let Some(time) = self.note_present(cx.clock.read(cx.now), now_ms)
+            && let Some(time) = self.note_present(cx.clock.present(cx.now), now_ms)
         {
             // A peer counts as live until it has been silent for a while.
             let since = Hlc::from_wall_ms(time.wall_ms().saturating_sub(2 * SILENT_MS));

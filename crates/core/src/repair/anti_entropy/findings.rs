@@ -4,7 +4,7 @@ use super::{
     shared_slots::{SharedSlotTable, group},
     stats::AntiEntropyStats,
 };
-use crate::{base::ids::MemberNumber, limits::EXCHANGE_FULL_SCAN_MS, records::slot::Slot};
+use crate::{base::ids::MemberNumber, records::slot::Slot};
 use alloc::collections::BTreeMap;
 use core::ops::Range;
 
@@ -17,8 +17,6 @@ pub(super) struct SessionFindings {
     pub(super) lacking: BTreeMap<(MemberNumber, Slot), u64>,
     /// When the last finished comparison of a cell with a peer began and ended.
     pub(super) compared: BTreeMap<(MemberNumber, u16), Range<u64>>,
-    /// When slots without known sums were last compared key by key.
-    full_scans: BTreeMap<(MemberNumber, Slot), u64>,
     pub(super) counts: AntiEntropyStats,
 }
 
@@ -45,35 +43,6 @@ impl SessionFindings {
     pub(super) fn note_lacking(&mut self, peer: MemberNumber, slot: Slot) {
         let since_ms = self.compared_ms((peer, slot.cell()));
         self.lacking.entry((peer, slot)).or_insert(since_ms);
-    }
-
-    /// A slot without sums is compared key by key, but only rarely. False: it is too early, and the slot still counts as differing.
-    pub(super) fn begin_full_scan(&mut self, peer: MemberNumber, slot: Slot, now_ms: u64) -> bool {
-        if self.full_scans.get(&(peer, slot)).is_some_and(|last_ms| now_ms < last_ms + EXCHANGE_FULL_SCAN_MS)
-        {
-            return false;
-        }
-        self.differing.remove(&(peer, slot));
-        self.full_scans.insert((peer, slot), now_ms);
-        true
-    }
-
-    /// The peer cannot compare the slot at the moment. A full scan that it has refused may begin again without the pause.
-    pub(super) fn note_refused(&mut self, peer: MemberNumber, slot: Slot) {
-        self.differing.remove(&(peer, slot));
-        self.full_scans.remove(&(peer, slot));
-    }
-
-    /// A full scan for which the peer had no room may begin again without the pause.
-    pub(super) fn note_busy(&mut self, peer: MemberNumber, slot: Slot) {
-        if let Some(began_ms) = self.full_scans.remove(&(peer, slot)) {
-            self.differing.entry((peer, slot)).or_insert(began_ms);
-        }
-    }
-
-    /// After an absence, earlier full scans are outdated.
-    pub(super) fn forget_full_scans(&mut self) {
-        self.full_scans.clear();
     }
 
     /// All differences in a cell that are older than this time were found.

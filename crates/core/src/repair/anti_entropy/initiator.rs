@@ -2,43 +2,32 @@
 //! then the next round begins. Slots that are known to be behind go first, with each of their owners.
 
 use super::{
-    findings::SessionFindings,
-    responder::Responder,
-    resync::Resync,
-    session::{Session, SessionScope},
-    shared_slots::SharedSlotTable,
+    findings::SessionFindings, resync::Resync, session::Session, shared_slots::SharedSlotTable,
     stats::AntiEntropyStats,
 };
 use crate::{
     base::{ids::MemberNumber, small_sort::SmallSort},
     limits::{
-        EXCHANGE_BUSY_PAUSE_MS, EXCHANGE_CHANGES_A_MS, EXCHANGE_GROUP, EXCHANGE_PAUSE_MS, EXCHANGE_QUIET,
-        EXCHANGE_TIMEOUT_MS, EXCHANGE_WAIT_MS,
+        EXCHANGE_BUSY_PAUSE_MS, EXCHANGE_CHANGES_A_MS, EXCHANGE_GROUP, EXCHANGE_KEYS, EXCHANGE_PAUSE_MS,
+        EXCHANGE_QUIET,
     },
-    local::replica::Trees,
-    local::replica::transfers,
-    local::{
-        hints::Hints,
-        replica::{Context, Replica},
-    },
-    protocol::message::Exchange,
-    records::{slot::Slot, storage::Refusal},
-    repair::fetch::FetchResult,
+    local::hints::Hints,
+    local::replica::{Context, Current, Replica, Trees},
+    protocol::message::{Answer, Question},
+    protocol::task::{FetchId, FetchTask},
+    records::{slot::Slot, storage::LoadError},
+    repair::pull::{Fetch, FetchResult, Fetches},
     time::hlc::Hlc,
 };
 use alloc::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeMap, BTreeSet},
     vec::Vec,
 };
-
-/// The scheduler is charged so many bytes for a listed key: both owners read its record.
-const LISTED_KEY_BYTES: usize = 256;
 
 /// Compares slots with other owners, and answers their requests.
 #[derive(Debug, Default)]
 pub(crate) struct AntiEntropy {
     session: Option<Session>,
-    pub(super) responder: Responder,
     pub(super) shared: SharedSlotTable,
     /// The peers and cells still to compare in this round, used as a stack.
     round: Vec<(MemberNumber, u16)>,
@@ -66,7 +55,6 @@ impl AntiEntropy {
         self.session.as_ref().is_some_and(Session::needs_ticks)
             || !self.urgent.is_empty()
             || self.resync.needs_ticks()
-            || self.responder.needs_ticks()
     }
 
     /// Copies may differ from now on, so the next comparison begins soon.
@@ -89,7 +77,6 @@ impl AntiEntropy {
         self.urgent.clear();
         self.findings.clear();
         self.resync.forget();
-        self.responder.forget();
     }
 
     /// Xorshift (Marsaglia 2003).
@@ -152,13 +139,11 @@ impl AntiEntropy {
     fn start_over(&mut self, cx: &Context<'_>) {
         (self.session, self.next_ms, self.quiet) = (None, cx.now.mono_ms, 0);
         self.returned = cx.clock.read(cx.now);
-        self.findings.forget_full_scans();
         self.round.clear();
     }
 
     /// Time passed: continues the session, or begins the next one if it is due.
     pub(crate) fn tick(&mut self, hints: &Hints, cx: &mut Context<'_>) {
-        self.responder.read_newer_pages(cx);
         self.now_ms = cx.now.mono_ms;
         self.shared.update(cx);
         let now_ms = cx.now.mono_ms;
@@ -166,13 +151,15 @@ impl AntiEntropy {
             self.start_over(cx);
         }
         if let Some(session) = &self.session {
-            let is_late =
-                now_ms > session.progress_ms + EXCHANGE_TIMEOUT_MS && cx.may_fetch_from(session.peer);
-            if is_late || !cx.liveness.is_live(session.peer) {
-                self.abort_session(cx);
-            } else {
-                self.advance_session(cx);
+            // On a narrow link the next answer may take long.
+            if session
+                .active
+                .values()
+                .any(|comparison| comparison.is_by_time() && comparison.fetch.is_waiting())
+            {
+                self.resync.note_answer(cx);
             }
+            self.advance_session(cx);
         } else if self.resync.is_running() && now_ms >= self.next_ms {
             self.next_ms = now_ms + EXCHANGE_PAUSE_MS;
             self.begin_exchange(cx);
@@ -199,11 +186,12 @@ impl AntiEntropy {
         {
             let is_of_peer = |&&(other, _): &&(MemberNumber, Slot)| other == peer;
             let slots = self.urgent.iter().filter(is_of_peer).take(EXCHANGE_GROUP);
-            let slots: VecDeque<Slot> = slots.map(|&(_, slot)| slot).collect();
-            for &slot in &slots {
+            let mut session = Session::new(peer, None, cx);
+            session.queued_slots.extend(slots.map(|&(_, slot)| slot));
+            for &slot in &session.queued_slots {
                 self.urgent.remove(&(peer, slot));
             }
-            self.session = Some(Session::new(peer, SessionScope::Urgent, slots, cx));
+            self.session = Some(session);
             return self.advance_session(cx);
         }
         if self.round.is_empty() {
@@ -214,13 +202,10 @@ impl AntiEntropy {
             if !cx.liveness.is_live(peer) {
                 continue;
             }
-            let mut session = Session::new(peer, SessionScope::Cell(cell), VecDeque::new(), cx);
-            session.since = self.resync.since(cell, cx);
-            session.returned = self.returned;
+            let mut session = Session::new(peer, Some(cell), cx);
+            session.absence = self.resync.since(cell, cx).map(|since| since..self.returned);
             let sums = self.shared.get(peer, cell).asked.group_sums(cell, cx);
-            let root = sums.into_iter().fold(0, u128::wrapping_add);
-            let request = Exchange::Roots { session: session.id, root };
-            session.send(Slot::new(cell), request, &mut self.findings, cx);
+            session.ask(Question::Roots(sums.into_iter().fold(0, u128::wrapping_add)), cx);
             self.session = Some(session);
             return;
         }
@@ -234,108 +219,19 @@ impl AntiEntropy {
         }
     }
 
-    /// A peer cannot be reached.
-    pub(crate) fn peer_lost(&mut self, peer: MemberNumber, cx: &mut Context<'_>) {
-        if self.session.as_ref().is_some_and(|session| session.peer == peer) {
-            self.abort_session(cx);
-        }
-    }
-
-    /// Handles a peer's reply.
-    pub(crate) fn answered(
-        &mut self,
-        from: MemberNumber,
-        slot: Option<Slot>,
-        answer: Exchange,
-        cx: &mut Context<'_>,
-    ) {
-        self.now_ms = cx.now.mono_ms;
-        let Some(session) = self.session.as_mut().filter(|session| session.id == answer.session()) else {
-            return;
-        };
-        session.progress_ms = self.now_ms;
-        if session.peer != from {
-            return;
-        }
-        self.resync.note_answer(cx);
-        let (findings, bytes) = (&mut self.findings, answer.bytes());
-        findings.counts.bytes += bytes as u64;
-        let listed = match &answer {
-            Exchange::KeyList { keys, .. } | Exchange::RangeList { keys, .. } => keys.len(),
-            _ => 0,
-        };
-        transfers::charge(bytes + listed * LISTED_KEY_BYTES, cx);
-        if !transfers::may_step(cx) {
-            // Too many requests are in flight for the size of their replies.
-            session.window.narrow();
-        }
-        cx.fetched(from, bytes);
-        let is_for_fetch = answer.is_listing()
-            || matches!(
-                answer,
-                Exchange::SlotSums { .. } | Exchange::Records { .. } | Exchange::NewerRecords { .. }
-            );
-        match (answer, slot, session.scope) {
-            (Exchange::Groups { groups, .. }, _, SessionScope::Cell(cell)) => {
-                let differing = session.compare_groups(cell, self.shared.get(from, cell).asked, &groups, cx);
-                findings.note_equal_except(from, cell, differing);
-                self.quiet = if differing.is_empty() { self.quiet + 1 } else { 0 };
-            }
-            (Exchange::SlotRoots { group, roots, .. }, _, SessionScope::Cell(cell)) => {
-                let slots = self.shared.get(from, cell).asked.of_group(cell, group);
-                session.compare_roots(group, slots, &roots, findings, cx);
-            }
-            (answer, Some(slot), _) if is_for_fetch => session.slot_answered(slot, answer, findings, cx),
-            (Exchange::Incomplete { .. }, Some(slot), _) => {
-                findings.note_refused(from, slot);
-                session.end_slot(slot);
-            }
-            (Exchange::Busy { .. }, Some(slot), _) => {
-                findings.note_busy(from, slot);
-                if !session.requeue_slot(slot, cx.is_near(from)) {
-                    return self.abort_session(cx);
-                }
-            }
-            _ => return self.abort_session(cx),
-        }
-        self.advance_session(cx);
-    }
-
-    /// Whether a session fetches the writes of an absence for a slot that has already left the backlog.
-    pub(super) fn counts_new_records(&self, id: u64, slot: Slot, cx: &Context<'_>) -> bool {
-        !cx.replica.backlog.has(slot)
-            && self.session.as_ref().is_some_and(|it| it.id == id && it.fetches_absence(slot))
-    }
-
-    /// Such a fetch has changed a record.
-    pub(super) fn note_new_record(&mut self, slot: Slot, cx: &mut Context<'_>) {
-        if let Some(session) = &mut self.session {
-            session.note_new_record(slot, cx);
-        }
-    }
-
-    /// A task of a fetch has ended. Records that rule R5 refuses are fetched by a later exchange.
-    pub(super) fn task_ended(&mut self, id: u64, slot: Slot, result: FetchResult, cx: &mut Context<'_>) {
-        self.findings.counts.records_fetched += u64::from(result == FetchResult::Joined);
-        let Some(session) = self.session.as_mut().filter(|session| session.id == id) else { return };
-        session.progress_ms = self.now_ms;
-        if session.task_ended(slot, result) {
-            self.advance_session(cx);
-        }
-    }
-
-    /// Sends the next requests if the budget allows it, and ends a session that has finished.
+    /// Asks the next questions, and ends a session that has finished.
     fn advance_session(&mut self, cx: &mut Context<'_>) {
         let Some(session) = &mut self.session else { return };
-        let has_room = transfers::may_step(cx) && cx.storage().admits() != Err(Refusal::Backlog);
-        if !has_room && cx.now.mono_ms < session.progress_ms + EXCHANGE_WAIT_MS {
-            return;
-        }
-        let has_finished = session.advance(&mut self.findings, cx);
-        if has_finished {
-            if let SessionScope::Cell(cell) = session.scope {
-                self.findings.compared.insert((session.peer, cell), session.began_ms..cx.now.mono_ms);
-                self.resync.note_compared((session.peer, cell), &self.shared, &self.findings, cx);
+        let peer = session.id.peer;
+        if !cx.liveness.is_live(peer) {
+            // A narrow link may make the peer seem silent while its answers are on their way.
+            if !session.is_waiting() {
+                self.abort_session(cx);
+            }
+        } else if session.advance(&mut self.findings, cx) {
+            if let Some(cell) = session.cell {
+                self.findings.compared.insert((peer, cell), session.began_ms..cx.now.mono_ms);
+                self.resync.note_compared((peer, cell), &self.shared, &self.findings, cx);
             }
             self.findings.counts.sessions += 1;
             self.session = None;
@@ -350,13 +246,78 @@ impl AntiEntropy {
         let (slots_counted, trees_repaired, slots_to_count) = replica.counts();
         let stats = self.findings.stats(&self.shared, self.now_ms);
         AntiEntropyStats {
-            sent_bytes: stats.sent_bytes + self.responder.sent_bytes,
+            sent_bytes: replica.questions.sent_bytes,
             slots_counted,
             trees_repaired,
             mismatches: replica.audits.mismatches() as u64,
             slots_waiting: self.urgent.len() as u64 + slots_to_count,
             ..stats
         }
+    }
+}
+
+impl Fetches for AntiEntropy {
+    fn fetch(&mut self, id: FetchId) -> Option<&mut Fetch> {
+        Some(&mut self.session.as_mut()?.active.get_mut(&id.slot)?.fetch).filter(|fetch| fetch.id == id)
+    }
+
+    fn go_on(&mut self, _: FetchId, cx: &mut Context<'_>) {
+        self.advance_session(cx);
+    }
+
+    fn answered(&mut self, id: FetchId, answer: Answer, cx: &mut Context<'_>) {
+        self.now_ms = cx.now.mono_ms;
+        if !matches!(answer, Answer::Declined(_)) {
+            self.resync.note_answer(cx);
+        }
+        let (findings, cell) = (&mut self.findings, id.slot.cell());
+        findings.counts.bytes += answer.bytes() as u64;
+        if let Answer::Page(page) = &answer {
+            findings.counts.keys_listed += page.digests.len() as u64;
+            let sizes = page.records.iter().map(|(key, record)| (key.len() + record.len()) as u64);
+            findings.counts.record_bytes += sizes.sum::<u64>();
+        }
+        match (self.session.as_mut().filter(|session| session.id == id), answer) {
+            (Some(session), Answer::Groups(groups)) => {
+                let differing =
+                    session.compare_groups(cell, self.shared.get(id.peer, cell).asked, &groups, cx);
+                findings.note_equal_except(id.peer, cell, differing);
+                self.quiet = if differing.is_empty() { self.quiet + 1 } else { 0 };
+            }
+            (Some(session), Answer::Roots { group, roots }) => {
+                let slots = self.shared.get(id.peer, cell).asked.of_group(cell, group);
+                session.compare_roots(slots, &roots, findings, cx);
+            }
+            (Some(_), _) => return self.abort_session(cx),
+            (None, answer) => _ = self.fetch(id).map(|fetch| fetch.take_answer(answer, cx)),
+        }
+        self.advance_session(cx);
+    }
+
+    fn run(
+        &mut self,
+        id: FetchId,
+        task: FetchTask,
+        current: Result<Current, LoadError>,
+        cx: &mut Context<'_>,
+    ) {
+        let comparison = self.session.as_mut().and_then(|session| session.active.get_mut(&id.slot));
+        let Some(comparison) = comparison.filter(|comparison| comparison.fetch.id == id) else { return };
+        let seems_current =
+            comparison.is_by_time() && comparison.times.spans > 0 && !cx.replica.backlog.has(id.slot);
+        let (root, is_join) = (seems_current.then(|| cx.root(id.slot)), matches!(task, FetchTask::Join(..)));
+        let result = task.run(id, current, cx);
+        self.findings.counts.records_fetched +=
+            u64::from(is_join && matches!(result, FetchResult::Stored(_)));
+        // A root of 0 may be unknown.
+        if root.is_some_and(|root| root == 0 || root != cx.root(id.slot)) {
+            comparison.new_records += 1;
+            // So many writes of the absence are new: the slot was compared with an owner that was away too.
+            if comparison.new_records > EXCHANGE_KEYS.get().div_ceil(4) {
+                cx.replica.backlog.insert(id.slot);
+            }
+        }
+        self.task_ended(id, result, cx);
     }
 }
 

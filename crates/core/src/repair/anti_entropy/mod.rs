@@ -11,107 +11,64 @@
 //! So the traffic depends on what differs, not on what is stored. An exchange only *fetches*; the peer starts its own exchanges
 //! for the other direction. An exchange never deletes: a key that the peer lacks may still be on its way there.
 //!
-//! What always holds:
-//!
-//! - Records are joined under rule R5, by the stamp of the message in which they came.
-//! - Before an owner sends sums or records, it raises its write fence and GC watermark to the values in the request.
-//! - A reply carries the session id of its request. An unexpected reply changes nothing.
-//! - No state survives a restart: the next exchange finds the same differences.
-//! - Both sides limit sessions, slots, keys and bytes, and give priority to client requests.
+//! No state survives a restart: the next exchange finds the same differences.
 //!
 //! | file | owns |
 //! |---|---|
 //! | `initiator` | when exchanges start |
 //! | `absence`, `resync` | whether this server was away, and the exchanges that follow |
 //! | `session` | the initiator's steps of one exchange |
-//! | `slot` | whether the keys of a slot must be listed |
-//! | `window` | how many slots are compared concurrently |
+//! | `slot` | how a slot that differs is [fetched](super::pull) |
 //! | `findings`, `stats` | known differences, and counters |
-//! | `responder` | answers the requests of peers |
 //! | `shared_slots` | the slots that two servers have in common |
 
 mod absence;
 mod findings;
 mod initiator;
-mod responder;
 mod resync;
 mod session;
 mod shared_slots;
 mod slot;
 mod stats;
-mod window;
 
-pub use crate::protocol::message::{Exchange, Watermarks};
 pub(crate) use initiator::AntiEntropy;
 pub use stats::AntiEntropyStats;
 
-use crate::{
-    base::ids::MemberNumber,
-    local::replica::{Context, Current},
-    protocol::task::ExchangeTask,
-    records::slot::Slot,
-    records::storage::{LoadError, Page, SpaceUse},
-};
-use bytes::Bytes;
-use responder::Requester;
+use crate::{local::replica::Context, protocol::message::Answer, records::slot::Slot, repair::pull::Asked};
+use alloc::vec::Vec;
+
+/// The root of a slot that is not complete or whose sums are not known.
+const UNKNOWN_ROOT: u128 = u128::MAX;
 
 impl AntiEntropy {
-    /// Notes that another owner's record was joined into a record of the slot.
-    pub(crate) fn note_join(&mut self, slot: Slot) {
-        self.responder.note_join(slot);
-    }
-
-    /// Handles a peer's request.
-    pub(crate) fn asked(&mut self, from: MemberNumber, slot: Slot, request: Exchange, cx: &mut Context<'_>) {
+    /// A peer asks whether the common slots of a cell have this total.
+    pub(crate) fn compare_root(&mut self, asked: Asked, root: u128, cx: &Context<'_>) -> Answer {
         self.shared.update(cx);
-        let shared = self.shared.get(from, slot.cell()).served;
-        let requester = Requester { from, session: request.session(), slot };
-        let Exchange::Roots { root, .. } = request else {
-            return self.responder.asked(requester, shared, request, cx);
-        };
-        let differs = self.responder.compare_root(requester, shared, root, cx);
-        if differs {
-            self.expect_differences();
+        let cell = asked.slot.cell();
+        let sums = self.shared.get(asked.from, cell).served.group_sums(cell, cx);
+        if sums.into_iter().fold(0, u128::wrapping_add) == root {
+            return Answer::Groups(Vec::new());
         }
+        self.expect_differences();
+        Answer::Groups(sums.to_vec())
     }
 
-    /// Returns false if the page was read for something else.
-    pub(crate) fn listed_page(&mut self, page: Page, cx: &mut Context<'_>) -> bool {
-        self.responder.listed_page(page, cx)
-    }
-
-    /// Runs a task with the record of its key.
-    pub(crate) fn run(
-        &mut self,
-        slot: Slot,
-        key: Bytes,
-        task: ExchangeTask,
-        current: Current,
-        cx: &mut Context<'_>,
-    ) {
-        match task {
-            ExchangeTask::Fetch(session, task) => {
-                let root = self.counts_new_records(session, slot, cx).then(|| cx.root(slot));
-                let result = task.run(slot, &key, current, SpaceUse::Data, cx);
-                // A root of 0 may be unknown.
-                if root.is_some_and(|root| root == 0 || root != cx.root(slot)) {
-                    self.note_new_record(slot, cx);
-                }
-                self.task_ended(session, slot, result, cx);
-            }
-            ExchangeTask::AddToBatch(number) => {
-                self.responder.add_to_batch(number, Some((key, current.encoded)), cx)
-            }
+    /// A peer asks for the roots of a group.
+    pub(crate) fn roots(&mut self, asked: Asked, group: u8, cx: &Context<'_>) -> Answer {
+        self.shared.update(cx);
+        let cell = asked.slot.cell();
+        let slots = self.shared.get(asked.from, cell).served.of_group(cell, group);
+        Answer::Roots {
+            group,
+            roots: slots.map(|slot| comparable_root(slot, cx).unwrap_or(UNKNOWN_ROOT)).collect(),
         }
     }
+}
 
-    /// The record cannot or must not be read, so the task fails.
-    pub(crate) fn refused(&mut self, slot: Slot, task: ExchangeTask, error: LoadError, cx: &mut Context<'_>) {
-        match task {
-            ExchangeTask::Fetch(session, task) => self.task_ended(session, slot, task.refused(error), cx),
-            ExchangeTask::AddToBatch(number) => self.responder.add_to_batch(number, None, cx),
-        }
-    }
+/// `None` if the root says nothing. A new owner that catches up must not mistake an incomplete copy for an empty one.
+fn comparable_root(slot: Slot, cx: &Context<'_>) -> Option<u128> {
+    let is_known = !cx.withholds(slot) && cx.has_sums(slot) && !cx.replica.removals.is_running(slot);
+    (is_known && !cx.acceptor().may_lack_earlier_decision(slot)).then(|| cx.root(slot))
 }
 
 /// How many groups of slots a cell has.

@@ -1,5 +1,5 @@
 //! A resync: the rounds of exchanges after an absence. They run without pauses, and fetch records by their time before they list any
-//! keys (rule R108). A slot is in the backlog until an exchange has left nothing to fetch.
+//! keys. A slot is in the backlog until an exchange has left nothing to fetch.
 
 use super::{
     absence::{ABSENCE_MS, Absence, AbsenceDetector},
@@ -7,7 +7,7 @@ use super::{
     shared_slots::SharedSlotTable,
 };
 use crate::{
-    base::ids::MemberNumber, limits::EXCHANGE_TIMEOUT_MS, local::replica::Context, protocol::task::Members,
+    base::ids::MemberNumber, limits::ANSWER_PATIENCE_MS, local::replica::Context, protocol::task::Members,
     records::slot::Slot, time::hlc::Hlc,
 };
 use alloc::collections::BTreeSet;
@@ -67,10 +67,10 @@ impl Resync {
         (self.rounds_left, self.least_slots) = (STALLED_ROUNDS, None);
     }
 
-    /// A peer has answered. Only the first round holds back other searches, or two servers that return together would wait for each other.
+    /// A peer has answered, or is sending. Only the first round holds back other searches, or two servers that return together would wait for each other.
     pub(super) fn note_answer(&self, cx: &mut Context<'_>) {
         if self.is_first_round {
-            cx.replica.backlog.advances_until_ms = cx.now.mono_ms + EXCHANGE_TIMEOUT_MS;
+            cx.replica.backlog.advances_until_ms = cx.now.mono_ms + ANSWER_PATIENCE_MS;
         }
     }
 

@@ -1,13 +1,15 @@
-//! Compares the sums of one slot, and decides whether its keys must be listed.
+//! Chooses how one slot is fetched: by time in a resync, and otherwise by a list of the sums that keep differing.
 
 use crate::{
-    limits::{EXCHANGE_COMPARISONS, EXCHANGE_SUMS, SCRUB_RECORDS},
+    base::ids::MemberNumber,
+    limits::{EXCHANGE_COMPARISONS, SCRUB_RECORDS},
     local::replica::Context,
-    protocol::message::{Exchange, Watermarks},
-    records::{slot::Slot, tree::Sum},
-    repair::fetch::{Fetch, FetchMode},
+    protocol::message::{Asker, Declined, Filter},
+    records::slot::Slot,
+    repair::pull::{Fetch, Progress},
     time::hlc::Hlc,
 };
+use alloc::vec::Vec;
 use core::ops::Range;
 
 /// The spans of time that a resync fetches of a slot with many keys: how many milliseconds before the absence each begins, and how many sums
@@ -20,122 +22,97 @@ pub(super) struct SlotComparison {
     pub(super) fetch: Fetch,
     /// How often the sums were compared.
     comparisons: u8,
-    /// How many of the [`SPANS`] were requested.
-    spans: usize,
-    /// The records with a later time were requested.
-    requested_after: Option<Hlc>,
+    /// The sums that have differed each time.
+    names: Vec<u64>,
+    pub(super) times: RequestedTimes,
     /// The fetched records that this server lacked, although the slot had left the backlog.
     pub(super) new_records: usize,
-    /// The fetch is by time, so the sums are compared again at its end.
-    is_by_time: bool,
-    pub(super) awaits_sums: bool,
+    pub(super) has_listed: bool,
 }
 
-/// What the sums of two copies show.
-pub(super) enum SumsVerdict {
-    /// Each sum was equal at least once.
-    Equal,
-    /// The difference may only be writes in flight, and listing the keys may read the whole slot.
-    CompareAgain,
-    Different,
-    /// An owner does not know its sums, or has too many to send.
-    Unknown,
+/// What a resync has requested of a slot.
+#[derive(Debug, Default)]
+pub(super) struct RequestedTimes {
+    /// How many of the [`SPANS`].
+    pub(super) spans: usize,
+    /// The records with a later time.
+    after: Option<Hlc>,
 }
 
-impl SlotComparison {
-    pub(super) fn new(session: u64, slot: Slot) -> SlotComparison {
-        SlotComparison {
-            fetch: Fetch::new(session, slot, FetchMode::BestEffort),
-            comparisons: 0,
-            spans: 0,
-            requested_after: None,
-            new_records: 0,
-            is_by_time: false,
-            awaits_sums: false,
-        }
-    }
-
-    pub(super) fn ask_sums(&mut self, cx: &Context<'_>) -> Exchange {
-        self.awaits_sums = true;
-        self.fetch.ask_sums(cx)
-    }
-
-    /// The sums differ in a resync: asks for the next span of time, unless listing the keys is likely to cost less.
-    pub(super) fn ask_newer(
-        &mut self,
-        slot: Slot,
-        absence: Range<Hlc>,
-        cx: &Context<'_>,
-    ) -> Option<Exchange> {
-        let &(_, least_sums) = SPANS.get(self.spans)?;
-        let is_first = self.spans == 0;
-        let is_large = cx.storage().live(slot) > SCRUB_RECORDS.get() as u64;
-        let is_cheaper = match is_large {
-            true => is_first && cx.replica.backlog.has(slot) || self.fetch.names.len() >= least_sums,
-            false => is_first,
-        };
-        if !is_cheaper {
-            return None;
-        }
-        let span = self.next_span(absence, is_large && !cx.replica.backlog.has(slot));
-        self.is_by_time = true;
-        Some(self.fetch.ask_newer(span.start, span.end, cx))
-    }
-
+impl RequestedTimes {
     /// `is_delivered`: another owner has sent the writes of the absence, so the difference is likely to be in later ones.
     fn next_span(&mut self, absence: Range<Hlc>, is_delivered: bool) -> Range<Hlc> {
-        let since = if is_delivered && self.requested_after.is_none() && !absence.is_empty() {
+        let since = if is_delivered && self.after.is_none() && !absence.is_empty() {
             absence.end
         } else {
             let (before_ms, _) = SPANS[self.spans];
             self.spans += 1;
             Hlc(absence.start.0.saturating_sub(Hlc::from_wall_ms(before_ms).0))
         };
-        since..self.requested_after.replace(since).unwrap_or(Hlc(u64::MAX))
+        since..self.after.replace(since).unwrap_or(Hlc(u64::MAX))
+    }
+}
+
+impl SlotComparison {
+    pub(super) fn new(slot: Slot, peer: MemberNumber, cx: &mut Context<'_>) -> SlotComparison {
+        let (fetch, times) = (Fetch::new(Asker::AntiEntropy, slot, peer, cx), RequestedTimes::default());
+        SlotComparison { fetch, comparisons: 0, names: Vec::new(), times, new_records: 0, has_listed: false }
     }
 
-    /// Whether the fetch is for one of the [`SPANS`].
-    pub(super) fn fetches_absence(&self) -> bool {
-        self.is_by_time && self.spans > 0
+    /// Never stops at [`Progress::Differs`].
+    pub(super) fn advance(&mut self, absence: Option<Range<Hlc>>, cx: &mut Context<'_>) -> Progress {
+        let slot = self.fetch.id.slot;
+        if cx.withholds(slot) {
+            return Progress::Failed(Declined::Incomplete);
+        }
+        let was_by_time = self.is_by_time();
+        match self.fetch.advance(cx) {
+            // The sums show what the time has left out.
+            Progress::Complete | Progress::Failed(_) if was_by_time && !self.is_by_time() => {
+                self.comparisons = 0
+            }
+            Progress::Differs => {
+                // No names: an owner does not know its sums.
+                let are_known = !self.fetch.names.is_empty();
+                self.fetch
+                    .names
+                    .retain(|name| self.comparisons == 0 || self.names.binary_search(name).is_ok());
+                self.names.clone_from(&self.fetch.names);
+                self.comparisons += 1;
+                if are_known && self.names.is_empty() {
+                    return Progress::Complete;
+                }
+                // A short difference is a write in flight, and a list reads the whole slot.
+                let is_large = cx.storage().live(slot) > SCRUB_RECORDS.get() as u64;
+                if !(are_known && is_large && self.comparisons < EXCHANGE_COMPARISONS.get()) {
+                    self.choose_filter(absence.clone(), is_large, cx);
+                }
+            }
+            other => return other,
+        }
+        self.advance(absence, cx)
     }
 
-    /// The next request of an idle fetch; `None` at its end.
-    pub(super) fn ask_next(&mut self, cx: &Context<'_>) -> Option<Exchange> {
-        let request = self.fetch.ask_next(cx);
-        if request.is_some() || !core::mem::take(&mut self.is_by_time) {
-            return request;
-        }
-        (self.comparisons, self.fetch.has_missed_records) = (0, false);
-        self.fetch.names.clear();
-        Some(self.ask_sums(cx))
+    pub(super) fn is_by_time(&self) -> bool {
+        matches!(self.fetch.filter(), Some(Filter::Times { .. }))
     }
 
-    /// Narrows the fetch to the sums that have differed in every comparison.
-    pub(super) fn compare_sums(
-        &mut self,
-        slot: Slot,
-        watermarks: Watermarks,
-        theirs: Option<&[Sum]>,
-        cx: &mut Context<'_>,
-    ) -> SumsVerdict {
-        self.awaits_sums = false;
-        let Some(names) = self.fetch.differing(watermarks, theirs, cx) else { return SumsVerdict::Unknown };
-        if names.len() > EXCHANGE_SUMS.get() {
-            return SumsVerdict::Different;
-        }
-        self.comparisons += 1;
-        match self.comparisons {
-            1 => self.fetch.names = names,
-            _ => self.fetch.names.retain(|name| names.binary_search(name).is_ok()),
-        }
-        if self.fetch.names.is_empty() {
-            SumsVerdict::Equal
-        } else if cx.storage().live(slot) > SCRUB_RECORDS.get() as u64
-            && self.comparisons < EXCHANGE_COMPARISONS.get()
-        {
-            SumsVerdict::CompareAgain
+    /// A resync asks for the next span of time, unless a list is likely to cost less.
+    fn choose_filter(&mut self, absence: Option<Range<Hlc>>, is_large: bool, cx: &Context<'_>) {
+        let (slot, is_first) = (self.fetch.id.slot, self.times.spans == 0);
+        let is_behind = cx.replica.backlog.has(slot);
+        let is_cheaper = SPANS.get(self.times.spans).is_some_and(|&(_, least_sums)| match is_large {
+            true => is_first && is_behind || self.names.len() >= least_sums,
+            false => is_first,
+        });
+        if let Some(absence) = absence.filter(|_| is_cheaper) {
+            let span = self.times.next_span(absence, is_large && !is_behind);
+            // This server has all that is older than its GC watermark.
+            let since = span.start.max(cx.watermarks(slot).watermark);
+            self.fetch.pull(Filter::Times { since, until: span.end });
         } else {
-            SumsVerdict::Different
+            self.has_listed = true;
+            self.fetch.list(Hlc(u64::MAX), cx);
         }
     }
 }
@@ -150,9 +127,9 @@ mod tests {
         for (is_delivered, spans) in
             [(false, &[left..end, before..left][..]), (true, &[returned..end, left..returned, before..left])]
         {
-            let mut comparison = SlotComparison::new(1, Slot::of(b"key"));
+            let mut times = RequestedTimes::default();
             for span in spans {
-                assert_eq!(comparison.next_span(left..returned, is_delivered), *span);
+                assert_eq!(times.next_span(left..returned, is_delivered), *span);
             }
         }
     }

@@ -70,6 +70,13 @@ impl Candidates {
         Some(Bytes::from(key))
     }
 
+    /// Keeps only the keys of some slots.
+    pub(super) fn retain(&mut self, keeps: impl Fn(Slot) -> bool) {
+        for (_, keys) in self.keys.extract_if(.., |(slot, _), _| !keeps(*slot)) {
+            self.bytes -= keys.iter().map(|key| key.len() + KEY_OVERHEAD_BYTES).sum::<usize>();
+        }
+    }
+
     /// Forgets all keys, because a new layout may have given their slots to other owners.
     pub(super) fn clear(&mut self) {
         *self = Candidates::default();

@@ -12,11 +12,12 @@ use crate::{
     consensus::duties::is_proposer,
     knob,
     limits::{
-        GC_CANDIDATE_BYTES, GC_TICK_KEYS, SCRUB_BYTES, SCRUB_RECORDS, SWEEP_PAGE_RECORDS, SWEEP_PAUSE_MS,
-        SWEEP_READS_PER_KEY, SWEEP_RECORDS_PER_PAUSE_MS, SWEEP_TICK_RECORDS, SWEEPS,
+        CLOCK_AHEAD_MS, GC_CANDIDATE_BYTES, GC_CANDIDATE_MS, GC_TICK_KEYS, SCRUB_BYTES, SCRUB_RECORDS,
+        SWEEP_PAGE_RECORDS, SWEEP_PAUSE_MS, SWEEP_READS_PER_KEY, SWEEP_RECORDS_PER_PAUSE_MS,
+        SWEEP_TICK_RECORDS, SWEEPS,
     },
     local::replica::{Context, Current, FlushRemovals},
-    protocol::task::{GcTask, Task},
+    protocol::task::Task,
     records::key::StoredKey,
     records::slot::Slot,
     records::storage::{ExpiryCursor, JobId, Page, PageEnd, PageLimit},
@@ -75,26 +76,39 @@ pub(super) struct Sweep {
 impl GarbageCollector {
     /// Starts to collect in a slot: removes its candidates, or sweeps it if none is due.
     pub(super) fn collect_slot(&mut self, slot: Slot, watermark: Hlc, cx: &Context<'_>) {
-        let busy = cx.load.busy;
         if self.collecting.contains(&slot) {
             return;
         }
         if self.candidates.has_due(slot, watermark) {
             return self.collect_candidates(slot, watermark);
         }
-        let limit = if busy { SWEEPS.get() / 8 } else { SWEEPS.get() };
-        let backs_off = self.sweep_backoffs.get(&slot).is_some_and(|until_ms| cx.now.mono_ms < *until_ms);
-        if self.sweeps.len() >= limit || self.sweeps.contains_key(&slot) || backs_off {
-            return;
+        if self.may_sweep(slot, cx)
+            && let Some(sums) = cx.storage().sums(slot)
+        {
+            let ends = BTreeSet::from_iter(tree::bucket_ends(&sums).filter(|end| *end <= watermark));
+            self.begin_sweep(slot, ends, tree::gone(&sums, watermark), !self.candidates.has(slot), cx);
         }
-        let Some(sums) = cx.storage().sums(slot) else { return };
-        let ends = BTreeSet::from_iter(tree::bucket_ends(&sums).filter(|end| *end <= watermark));
-        let due = tree::gone(&sums, watermark);
+    }
+
+    pub(super) fn may_sweep(&self, slot: Slot, cx: &Context<'_>) -> bool {
+        let limit = if cx.load.busy { SWEEPS.get() / 8 } else { SWEEPS.get() };
+        let backs_off = self.sweep_backoffs.get(&slot).is_some_and(|until_ms| cx.now.mono_ms < *until_ms);
+        self.sweeps.len() < limit && !self.sweeps.contains_key(&slot) && !backs_off
+    }
+
+    /// Starts a sweep of the buckets with these ends, which have about `due` records.
+    pub(super) fn begin_sweep(
+        &mut self,
+        slot: Slot,
+        ends: BTreeSet<Hlc>,
+        due: u64,
+        adds_candidates: bool,
+        cx: &Context<'_>,
+    ) {
         let scope = match !ends.is_empty() && cx.record_count(slot) > due * WHOLE_SLOT_RECORDS.get() {
             true => SweepScope::Buckets { ends, from: None },
             false => SweepScope::Slot { after: None },
         };
-        let adds_candidates = !self.candidates.has(slot);
         self.sweeps.insert(slot, Sweep { job: None, scope, adds_candidates, read: 0, due });
     }
 
@@ -106,7 +120,10 @@ impl GarbageCollector {
 
     /// Notes a key that becomes collectable when the GC watermark reaches `end`.
     pub(crate) fn note_expiry(&mut self, slot: Slot, key: Box<[u8]>, end: Hlc, cx: &Context<'_>) {
-        if cx.expires_soon(end) && self.candidates.has_room(&key, candidate_bytes(cx)) {
+        if end.wall_ms() > cx.now.wall_ms + GC_CANDIDATE_MS + CLOCK_AHEAD_MS {
+            // That is soon only by a hybrid clock that is far ahead.
+            self.freeing.note_ahead(slot, key, cx.now.wall_ms, cx);
+        } else if cx.expires_soon(end) && self.candidates.has_room(&key, candidate_bytes(cx)) {
             self.candidates.add(slot, key, end);
         }
     }
@@ -123,17 +140,20 @@ impl GarbageCollector {
         let busy = cx.load.busy;
         let grant = (if busy { SWEEP_TICK_RECORDS.get() / 8 } else { SWEEP_TICK_RECORDS.get() }) as i64;
         self.budget = (self.budget + grant).min(grant);
-        if self.collecting.is_empty() && self.sweeps.is_empty() || !cx.admits_cleanup() {
+        if self.collecting.is_empty() && self.sweeps.is_empty() && !self.freeing.has_work()
+            || !cx.admits_cleanup()
+        {
             return;
         }
-        let paced =
-            if cx.load.serving { self.candidates.paced_keys(candidate_bytes(cx)) } else { usize::MAX };
-        self.look_up_candidates(
-            paced.min(if busy { GC_TICK_KEYS.get() / 2 } else { GC_TICK_KEYS.get() }),
-            cx,
-        );
+        let paced = match cx.load.serving {
+            true => self.candidates.paced_keys(candidate_bytes(cx)).max(self.freeing.paced_keys(cx)),
+            false => usize::MAX,
+        };
+        let most_keys = if busy { GC_TICK_KEYS.get() / 2 } else { GC_TICK_KEYS.get() };
+        let left = self.look_up_candidates(paced.min(most_keys), cx);
+        self.look_up_expired(left, cx);
         for (&slot, sweep) in self.sweeps.iter_mut().filter(|(_, sweep)| sweep.job.is_none()) {
-            if self.budget <= 0 {
+            if self.budget <= 0 || self.freeing.is_backed_up() {
                 break;
             }
             self.budget -= SWEEP_PAGE_RECORDS as i64;
@@ -150,7 +170,8 @@ impl GarbageCollector {
         }
     }
 
-    fn look_up_candidates(&mut self, limit: usize, cx: &mut Context<'_>) {
+    /// Returns what is left of `limit`.
+    fn look_up_candidates(&mut self, limit: usize, cx: &mut Context<'_>) -> usize {
         let mut left = limit;
         while left > 0
             && let Some(&slot) = self.collecting.first()
@@ -160,12 +181,13 @@ impl GarbageCollector {
                 && let Some(key) = self.candidates.take(slot, watermark)
             {
                 left -= 1;
-                cx.look_up(slot, key, Task::Gc(Box::new(GcTask::Collect)));
+                cx.look_up(slot, key, Task::Collect);
             }
             if !self.candidates.has_due(slot, watermark) {
                 self.collecting.remove(&slot);
             }
         }
+        left
     }
 
     /// Handles a page of a sweep. Returns false if no sweep awaits the page.
@@ -178,8 +200,11 @@ impl GarbageCollector {
         for (key, record) in &page.records {
             let Ok(record) = Record::decode(record.clone()) else { continue };
             let from = tree::collectable_from(&record);
-            if from.is_some_and(|from| from <= watermark) || FlushRemovals::takes(slot, key, &record, cx) {
-                cx.look_up(slot, key.clone(), Task::Gc(Box::new(GcTask::Collect)));
+            if from.is_some_and(|from| from <= watermark)
+                || FlushRemovals::takes(slot, key, &record, cx)
+                || self.freeing.concerns(slot, &record, cx)
+            {
+                cx.look_up(slot, key.clone(), Task::Collect);
             } else if let Some(from) = from.filter(|from| adds_candidates && cx.expires_soon(*from)) {
                 self.note_expiry(slot, key[..].into(), from, cx);
             }
@@ -203,22 +228,13 @@ impl GarbageCollector {
         true
     }
 
-    /// Runs a task with the record of its key.
-    pub(crate) fn run(
+    pub(crate) fn collect_record(
         &mut self,
         slot: Slot,
         key: &Bytes,
-        task: GcTask,
-        current: Current,
+        current: &Current,
         cx: &mut Context<'_>,
     ) {
-        match task {
-            GcTask::Collect => self.collect_record(slot, key, &current, cx),
-            GcTask::Fetch(session, task) => self.fetch_task(session, (slot, key), task, current, cx),
-        }
-    }
-
-    fn collect_record(&mut self, slot: Slot, key: &Bytes, current: &Current, cx: &mut Context<'_>) {
         // A pending proposal may have been computed from the value that this record deletes.
         if cx.acceptor().may_hold_proposal(slot, key) || !cx.admits_cleanup() {
             return;
@@ -236,6 +252,8 @@ impl GarbageCollector {
             {
                 cx.count_expired(namespace, 1);
             }
+        } else if self.freeing.free(slot, key, current, cx) {
+            self.counters.freed += 1;
         }
     }
 }
@@ -249,7 +267,7 @@ fn gc_watermark(slot: Slot, cx: &Context<'_>) -> Hlc {
 }
 
 /// Each shard's memory for candidates, in bytes.
-fn candidate_bytes(cx: &Context<'_>) -> usize {
+pub(super) fn candidate_bytes(cx: &Context<'_>) -> usize {
     GC_CANDIDATE_BYTES.get() / usize::from(cx.config.shards)
 }
 

@@ -1,7 +1,7 @@
 //! Decides which slots need a GC round, and which have records to collect. Each tick checks a few slots, cell by cell.
 //! The coordinator of a round is the first healthy owner in the preference list.
 
-use super::GarbageCollector;
+use super::{GarbageCollector, free::ahead_buckets};
 use crate::{
     bug::Bug,
     limits::{GC_TICK_SLOTS, ROUND_MARGIN_MS, ROUND_SILENCE_MS, ROUNDS},
@@ -25,7 +25,8 @@ impl GarbageCollector {
             self.scan_from = 0;
             self.sweep_backoffs.retain(|_, until_ms| cx.now.mono_ms < *until_ms);
             self.blockers.retain(|slot, _| cx.storage().leaves_total(*slot).is_none());
-            self.backlog.end_pass(&mut self.counters);
+            self.freeing.end_pass(cx);
+            self.backlog.end_pass(&mut self.counters, cx.clocks);
         }
     }
 
@@ -45,6 +46,9 @@ impl GarbageCollector {
             return;
         }
         self.backlog.uncollected += uncollected;
+        if let Some(sums) = cx.storage().sums(slot) {
+            ahead_buckets(&sums, cx).for_each(|bucket| self.backlog.add_ahead(bucket, now));
+        }
         if !cx.is_complete(slot) {
             return;
         }
@@ -56,6 +60,7 @@ impl GarbageCollector {
         if first_end <= watermark {
             self.collect_slot(slot, watermark, cx);
         }
+        self.check_expired(slot, watermark, cx);
         let next_end = cx
             .storage()
             .sums(slot)

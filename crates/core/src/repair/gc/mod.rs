@@ -15,6 +15,7 @@
 //! | `fetch` | fetching the records that a peer has and this server lacks |
 //! | `collect` | collecting records |
 //! | `candidates` | keys whose records become collectable soon |
+//! | `free` | freeing expired values while their records wait |
 //! | `flushes` | rounds and sweeps after the flush of a namespace |
 //! | `stats` | counters, and the members that block GC |
 //!
@@ -30,6 +31,7 @@ mod collect;
 mod due;
 mod fetch;
 mod flushes;
+mod free;
 mod participant;
 mod round;
 mod stats;
@@ -43,6 +45,7 @@ use crate::{
     protocol::message::{Body, RoundStep},
     protocol::task::Members,
     records::slot::Slot,
+    repair::pull::Fetch,
 };
 use alloc::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -50,7 +53,7 @@ use alloc::{
 };
 use candidates::Candidates;
 use collect::Sweep;
-use fetch::{FetchSpec, RoundFetch};
+use fetch::FetchRound;
 use participant::Participation;
 use round::Round;
 use stats::GcBacklog;
@@ -62,10 +65,8 @@ pub(crate) struct GarbageCollector {
     rounds: BTreeMap<Slot, Round>,
     /// Rounds of other coordinators in which this server takes part.
     participations: BTreeMap<Slot, Participation>,
-    /// Fetches under way, by session.
-    fetches: BTreeMap<u64, RoundFetch>,
-    /// Fetches that wait until fewer others are under way. Bounded by the number of rounds and participations.
-    queue: VecDeque<FetchSpec>,
+    /// The first few are under way. Bounded by the number of rounds and participations.
+    fetches: VecDeque<(Fetch, FetchRound)>,
     /// Steps to send with the next tick. Steps for slots of one cell share a message.
     outgoing: BTreeMap<(MemberNumber, u16), Vec<(Slot, RoundStep)>>,
     /// Until when a slot backs off after a failed round, in monotonic milliseconds.
@@ -73,6 +74,7 @@ pub(crate) struct GarbageCollector {
     /// The members that block each slot whose rounds this server coordinates.
     blockers: BTreeMap<Slot, Members>,
     candidates: Candidates,
+    freeing: free::Freeing,
     /// Slots whose candidates are being removed.
     collecting: BTreeSet<Slot>,
     sweeps: BTreeMap<Slot, Sweep>,
@@ -86,15 +88,14 @@ pub(crate) struct GarbageCollector {
     flushes_from_ms: u64,
     counters: GcStats,
     backlog: GcBacklog,
-    sent_bytes: u64,
 }
 
 impl GarbageCollector {
     /// Whether something is being collected.
     pub(crate) fn has_work(&self) -> bool {
         let rounds = !self.rounds.is_empty() || !self.participations.is_empty() || !self.outgoing.is_empty();
-        let reads = !self.fetches.is_empty() || !self.queue.is_empty() || !self.sweeps.is_empty();
-        rounds || reads || !self.collecting.is_empty()
+        let reads = !self.fetches.is_empty() || !self.sweeps.is_empty();
+        rounds || reads || !self.collecting.is_empty() || self.freeing.has_work()
     }
 
     /// The layout has changed: drops the rounds, fetches and candidates of the old layout.
@@ -103,7 +104,6 @@ impl GarbageCollector {
         self.rounds.clear();
         self.participations.clear();
         self.fetches.clear();
-        self.queue.clear();
         self.outgoing.clear();
         self.backoffs.clear();
         self.blockers.clear();
@@ -200,16 +200,5 @@ impl GarbageCollector {
                 }
             }
         }
-    }
-
-    /// The link to a peer is down, so the peer may never answer: its rounds and fetches fail.
-    pub(crate) fn peer_lost(&mut self, peer: MemberNumber, cx: &mut Context<'_>) {
-        self.void_rounds_with(peer, cx);
-        self.fail_fetches_from(peer, cx);
-    }
-
-    /// Bytes sent in the requests of fetches.
-    pub(crate) fn sent_bytes(&self) -> u64 {
-        self.sent_bytes
     }
 }

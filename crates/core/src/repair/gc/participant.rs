@@ -6,7 +6,7 @@
 
 use super::{
     GarbageCollector,
-    fetch::{FetchPurpose, FetchRound, FetchSpec},
+    fetch::{FetchOutcome, FetchRound},
 };
 use crate::{
     base::ids::MemberNumber,
@@ -15,7 +15,7 @@ use crate::{
     local::replica::Context,
     local::replica::proposals::Acceptor,
     protocol::message::{RoundStep, Watermarks},
-    protocol::task::{FetchOutcome, Waiter},
+    protocol::task::Waiter,
     records::slot::Slot,
     time::hlc::Hlc,
 };
@@ -178,9 +178,8 @@ impl GarbageCollector {
         if root.is_some() && root == cx.known_root(slot) {
             return self.push_ended(slot, coordinator, round, FetchOutcome::Complete, cx);
         }
-        let purpose =
-            FetchPurpose::Push(FetchRound { id: round, incarnation: coordinator_incarnation, upto });
-        self.fetch(FetchSpec { slot, peer: coordinator, purpose }, cx);
+        let round = FetchRound { id: round, is_own: false, incarnation: coordinator_incarnation, upto };
+        self.begin_fetch(slot, coordinator, round, cx);
     }
 
     /// Whether this server still takes part in the round and was asked to fetch for it.

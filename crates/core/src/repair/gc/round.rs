@@ -7,7 +7,7 @@
 
 use super::{
     GarbageCollector,
-    fetch::{FetchPurpose, FetchRound, FetchSpec},
+    fetch::{FetchOutcome, FetchRound},
 };
 use crate::{
     base::ids::{Epoch, Lsn, MemberNumber},
@@ -16,7 +16,7 @@ use crate::{
     local::replica::proposals::Acceptor,
     local::{hints::Hints, replica::Context},
     protocol::message::{RoundStep, Watermarks},
-    protocol::task::{FetchOutcome, Members},
+    protocol::task::Members,
     records::slot::Slot,
     time::hlc::Hlc,
 };
@@ -169,8 +169,7 @@ impl GarbageCollector {
         if root.is_some() && root == cx.known_root(slot) {
             return self.pull_ended(slot, from, round, FetchOutcome::Complete, cx);
         }
-        let purpose = FetchPurpose::Pull(FetchRound { id: round, incarnation, upto });
-        self.fetch(FetchSpec { slot, peer: from, purpose }, cx);
+        self.begin_fetch(slot, from, FetchRound { id: round, is_own: true, incarnation, upto }, cx);
     }
 
     /// This server still pulls. It repeats its first step, which renews the round at the other owners.
@@ -270,7 +269,8 @@ impl GarbageCollector {
         self.backoffs.insert(slot, cx.now.mono_ms + backoff_ms);
     }
 
-    pub(super) fn void_rounds_with(&mut self, peer: MemberNumber, cx: &mut Context<'_>) {
+    /// The link to a peer is down, so the peer may never answer.
+    pub(crate) fn peer_lost(&mut self, peer: MemberNumber, cx: &mut Context<'_>) {
         let rounds = self.rounds.iter();
         let affected = rounds
             .filter(|(_, state)| state.awaited.contains(&peer) || state.owners().any(|owner| owner == peer));

@@ -3,7 +3,7 @@
 use super::GarbageCollector;
 use crate::{
     base::{ids::MemberNumber, small_map::SmallMap},
-    time::hlc::Hlc,
+    time::{hlc::Hlc, timekeeper::Judgement},
 };
 
 /// GC counters of a shard, and its backlog.
@@ -27,6 +27,8 @@ pub struct GcStats {
     pub collected: u64,
     /// Collected records that had expired. The rest were deleted.
     pub expired: u64,
+    /// Expired values that were freed while their records had to stay.
+    pub freed: u64,
     /// Deleted and expired records that are still kept, as of the last complete pass over this server's slots.
     pub uncollected: u64,
     /// Slots that were swept.
@@ -35,6 +37,12 @@ pub struct GcStats {
     pub slots_waiting: u64,
     /// The longest wait of such a slot, in milliseconds.
     pub oldest_wait_ms: u64,
+    /// Deleted and expiring records that wait for the clocks to reach their times, as of the last complete pass.
+    pub ahead: u64,
+    /// The longest such wait that remains, in milliseconds.
+    pub ahead_ms: u64,
+    /// GC rests because the time has leapt ahead by so many milliseconds. 0 if it does not.
+    pub leap_ms: u64,
 }
 
 /// What a pass over the slots has counted so far.
@@ -43,9 +51,17 @@ pub(super) struct GcBacklog {
     pub(super) uncollected: u64,
     slots_waiting: u64,
     oldest_wait_ms: u64,
+    ahead: u64,
+    ahead_ms: u64,
 }
 
 impl GcBacklog {
+    /// Counts the records of a bucket that were written by clocks that were ahead.
+    pub(super) fn add_ahead(&mut self, (end, records): (Hlc, u64), now: Hlc) {
+        self.ahead += records;
+        self.ahead_ms = self.ahead_ms.max(end.wall_ms().saturating_sub(now.wall_ms()));
+    }
+
     /// Counts a slot whose GC watermark is too low. `since`: when its first record became due.
     pub(super) fn add_waiting_slot(&mut self, since: Hlc, now: Hlc) {
         self.slots_waiting += 1;
@@ -53,9 +69,10 @@ impl GcBacklog {
     }
 
     /// Publishes the counts, and starts again.
-    pub(super) fn end_pass(&mut self, stats: &mut GcStats) {
-        let GcBacklog { uncollected, slots_waiting, oldest_wait_ms } = core::mem::take(self);
-        *stats = GcStats { uncollected, slots_waiting, oldest_wait_ms, ..*stats };
+    pub(super) fn end_pass(&mut self, stats: &mut GcStats, clocks: &Judgement) {
+        let GcBacklog { uncollected, slots_waiting, oldest_wait_ms, ahead, ahead_ms } = core::mem::take(self);
+        let leap_ms = clocks.leap_ms;
+        *stats = GcStats { uncollected, slots_waiting, oldest_wait_ms, ahead, ahead_ms, leap_ms, ..*stats };
     }
 }
 

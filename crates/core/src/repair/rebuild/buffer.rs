@@ -17,11 +17,12 @@ use crate::{
     local::hints::{Hints, StoredHints},
     local::replica::{Context, Current},
     protocol::message::{Body, OpId, Terms, WriteVerdict},
-    protocol::task::{BufferTask, RebuildTask, Task},
+    protocol::task::{BufferTask, Task},
     records::version::{Kind, Write},
     records::{slot::Slot, storage::Page},
+    repair::pull::{FetchResult, Fetches},
 };
-use alloc::{boxed::Box, sync::Arc};
+use alloc::sync::Arc;
 
 impl Rebuilds {
     /// Handles a coordinator's write for a slot that is not complete.
@@ -89,19 +90,17 @@ impl Rebuilds {
                     self.on_progress(slot, cx);
                 }
             }
-            BufferTask::Fetched(attempt, from, write) => {
+            BufferTask::Fetched(id, write) if self.fetch(id).is_some() => {
                 let is_settled = write.time <= cx.stored_meta(slot).watermark;
-                if !self.is_fetching(slot, attempt) {
-                    return;
-                }
-                if let Some(stored) = stored
-                    && (is_settled || self.add_to_buffer(stored, &write, hints, cx).is_some())
-                {
-                    self.source_item_stored(slot, from, &write.key, cx);
-                } else {
-                    self.source_item_ended(slot, from, ItemOutcome::Failed, cx);
-                }
+                let is_stored = stored
+                    .is_some_and(|it| is_settled || self.add_to_buffer(it, &write, hints, cx).is_some());
+                self.task_ended(
+                    id,
+                    if is_stored { FetchResult::Stored(write.key.clone()) } else { FetchResult::Failed },
+                    cx,
+                );
             }
+            BufferTask::Fetched(..) => {}
         }
     }
 
@@ -143,7 +142,7 @@ impl Rebuilds {
     pub(super) fn join_buffer_page(&mut self, slot: Slot, page: &Page, cx: &mut Context<'_>) {
         let joining = self.joining(slot).expect("the caller has matched the phase");
         joining.scan.take_page(page);
-        for write in buffered_writes(page, cx.config.me) {
+        for write in buffered_writes(&page.records, cx.config.me) {
             self.queue_join(slot, Arc::new(write), cx);
         }
         if self.joining(slot).is_some_and(|joining| joining.scan.is_idle()) {
@@ -156,12 +155,11 @@ impl Rebuilds {
         let Some(joining) = self.joining(slot) else { return };
         joining.scan.add_items(1);
         let key = write.key.clone();
-        let task = RebuildTask::JoinBuffered { attempt: joining.attempt, write };
-        cx.look_up(slot, key, Task::Rebuild(Box::new(task)));
+        cx.look_up(slot, key, Task::JoinBuffered(joining.attempt, write));
     }
 
     /// Joins a buffered write to the record of its key. Known writes, and those up to the GC watermark, are skipped.
-    pub(super) fn join_buffered(
+    pub(crate) fn join_buffered(
         &mut self,
         slot: Slot,
         attempt: u64,
@@ -184,14 +182,13 @@ impl Rebuilds {
         self.join_ended(slot, attempt, outcome, cx);
     }
 
+    /// The record for a buffered write cannot be read.
+    pub(crate) fn join_refused(&mut self, slot: Slot, attempt: u64, cx: &mut Context<'_>) {
+        self.join_ended(slot, attempt, ItemOutcome::Failed, cx);
+    }
+
     /// Joining a buffered write has ended.
-    pub(super) fn join_ended(
-        &mut self,
-        slot: Slot,
-        attempt: u64,
-        outcome: ItemOutcome,
-        cx: &mut Context<'_>,
-    ) {
+    fn join_ended(&mut self, slot: Slot, attempt: u64, outcome: ItemOutcome, cx: &mut Context<'_>) {
         let Some(joining) = self.joining(slot).filter(|joining| joining.attempt == attempt) else {
             return;
         };

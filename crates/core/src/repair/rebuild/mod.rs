@@ -16,24 +16,20 @@
 //!
 //! | file | owns |
 //! |---|---|
-//! | `inputs` | passing ticks, pages, lookups and answers on |
+//! | `inputs` | passing ticks, pages and the answers to offers on |
 //! | `moved` | slots that a layout change gives to this server or takes from it |
 //! | `damage` | damaged slots; rebuilds that start again, or that an operator ends |
 //! | `set_back` | copies that are older than what this server had confirmed, as after a restore from a backup |
 //! | `buffer` | writes that arrive during a rebuild |
 //! | `receive` | storing the records that the other owners send |
 //! | `work` | the transitions between phases, and the order of work |
-//! | `serve` | sending a slot to another owner that rebuilds it |
-//! | `read_ahead` | reading a page before it is requested |
-//! | `undecided` | when open proposals keep a slot from being sent |
+//! | `remaining` | how many bytes are left |
 //! | `phase` | the phase of each slot that is not complete |
 //! | `salvage` | offering readable versions to the other owners |
 //! | `source` | asking the other owners for their records |
-//! | `progress` | where the fetch from one owner stands |
 //! | `presizing` | sizing the sums of a large slot early |
 //! | `scan` | copying writes into and out of the buffer |
 //! | `unflushed` | when fetched records are flushed |
-//! | `throttle` | charging pages to the budget for transfers |
 //! | `pending`, `stats` | what slots wait for, and counters |
 //! | `vacant` | the slots of a server whose data folder is lost |
 //!
@@ -55,17 +51,13 @@ mod moved;
 mod pending;
 mod phase;
 mod presizing;
-mod progress;
-mod read_ahead;
 mod receive;
+mod remaining;
 mod salvage;
 mod scan;
-mod serve;
 mod set_back;
 mod source;
 mod stats;
-mod throttle;
-mod undecided;
 mod unflushed;
 mod vacant;
 mod work;
@@ -73,4 +65,5 @@ mod work;
 pub use stats::RebuildStats;
 pub use vacant::vacant;
 
+pub(crate) use remaining::sizes_in;
 pub(crate) use work::Rebuilds;

@@ -9,7 +9,6 @@
 use super::{phase::Phase, work::Rebuilds};
 use crate::{
     base::ids::{Lsn, MemberNumber},
-    base::rate_limit::RateLimit,
     bug::Bug,
     limits::LOST_SLOTS_A_TICK,
     local::replica::Context,
@@ -50,7 +49,6 @@ impl Rebuilds {
         if has_resumed {
             self.advance_due(cx);
         }
-        self.server.forget();
     }
 
     /// This server has just become a member: rebuilds all slots that it holds.
@@ -92,11 +90,6 @@ impl Rebuilds {
             Trees::drop_count(slot, cx);
             cx.mark_slot(slot, &meta, true);
         }
-    }
-
-    /// Limits how many bytes a second this shard copies for layout changes. 0 pauses the copying.
-    pub(crate) fn limit_copies(&mut self, bytes_per_s: Option<u64>) {
-        self.budget.moves = RateLimit::new(bytes_per_s);
     }
 
     /// How many slots that this server gains are not copied yet.

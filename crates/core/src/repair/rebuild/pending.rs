@@ -2,7 +2,7 @@
 
 use crate::{
     base::ids::{Lsn, MemberNumber},
-    local::replica::{Context, Cursor},
+    local::replica::{Context, Cursor, Throttle},
     protocol::message::OpId,
     records::{slot::Slot, storage::JobId},
 };
@@ -13,21 +13,17 @@ use alloc::collections::BTreeMap;
 pub(super) enum WaitFor {
     /// A peer's reply, a page or a lookup.
     Answer,
-    /// The shard's budget for fetching.
-    Budget,
-    /// The rate limit for layout changes or for other data centres.
-    RateLimit,
+    /// Permission to ask a source.
+    Throttle(Throttle),
     /// The end of a pause after a failure.
     Backoff,
     /// The flush of its fetched records, up to this position.
     Flush(Lsn),
 }
 
-/// The requests of all slots that have no answer yet.
+/// The offers and reads of all slots that have no answer yet.
 #[derive(Debug, Default)]
 pub(super) struct PendingRequests {
-    /// Requests to sources, by session.
-    pub(super) fetches: BTreeMap<u64, (Slot, MemberNumber)>,
     /// Offers of salvaged writes.
     pub(super) offers: BTreeMap<OpId, (Slot, MemberNumber)>,
     /// Reads from this server's storage.
@@ -37,7 +33,6 @@ pub(super) struct PendingRequests {
 impl PendingRequests {
     /// Forgets the requests of a slot, so that their answers are ignored.
     pub(super) fn forget(&mut self, slot: Slot) {
-        self.fetches.retain(|_, (other, _)| *other != slot);
         self.offers.retain(|_, (other, _)| *other != slot);
         self.pages.retain(|_, other| *other != slot);
     }

@@ -47,6 +47,7 @@ impl Phase {
 /// Progress in joining the buffer to the records that an attempt has fetched.
 #[derive(Debug)]
 pub(super) struct BufferJoin {
+    /// The results of earlier attempts have other numbers, and are ignored.
     pub(super) attempt: u64,
     pub(super) has_watermarks: bool,
     pub(super) scan: WriteScan,

@@ -1,228 +1,188 @@
-//! Stores what the sources send. Records are joined under the stamp of their page (R5). A page with a higher GC
-//! watermark than the earlier pages voids all records fetched so far: their values may have been deleted and collected
+//! Stores what the sources send. Records are joined under the stamp of their page (R5). An answer with a higher GC
+//! watermark than the earlier ones voids all records fetched so far: their values may have been deleted and collected
 //! since.
 
 use super::{
-    pending::ItemOutcome,
     phase::Phase,
-    progress::{FetchScope, SourceProgress, SourceState},
-    source::PageVerdict,
-    throttle::is_moving_here,
+    scan::buffered_writes,
+    source::{Part, Source},
     work::Rebuilds,
 };
 use crate::{
     Knob,
-    base::ids::MemberNumber,
     bug::Bug,
     knob,
     local::replica::Trees,
-    local::replica::{Context, Current, bulk},
-    protocol::message::{Exchange, ListEnd, Stamp, StampedRecord},
-    protocol::task::{BufferTask, RebuildTask, Task},
-    records::version::{Record, SlotState, Write},
-    records::{slot::Slot, storage::SpaceUse},
+    local::replica::{Context, Current, bulk, is_moving_here},
+    protocol::message::{Answer, Declined, ListEnd, Stamp},
+    protocol::task::{BufferTask, FetchId, FetchTask},
+    records::slot::Slot,
+    records::storage::LoadError,
+    records::version::{Record, SlotState},
+    repair::pull::{Fetch, FetchResult, Fetches},
 };
-use alloc::{boxed::Box, sync::Arc, vec::Vec};
+use alloc::{sync::Arc, vec::Vec};
 use bytes::Bytes;
 
 /// A slot of fewer bytes goes through the log, which is quicker than a flush.
 const UNLOGGED_BYTES: Knob = knob!(UNLOGGED_BYTES, 2_048, 0..=64);
 
-impl Rebuilds {
-    /// Whether the session belongs to a pending request of a rebuild.
-    pub(crate) fn is_rebuild_session(&self, session: u64) -> bool {
-        self.pending.fetches.contains_key(&session)
+impl Fetches for Rebuilds {
+    fn fetch(&mut self, id: FetchId) -> Option<&mut Fetch> {
+        Some(&mut self.source(id)?.fetch)
     }
 
-    /// Handles a source's reply.
-    pub(crate) fn answered(&mut self, from: MemberNumber, answer: Exchange, cx: &mut Context<'_>) {
-        let session = answer.session();
-        let Some(&(slot, _)) = self.pending.fetches.get(&session).filter(|(_, owner)| *owner == from) else {
-            return;
+    fn go_on(&mut self, id: FetchId, cx: &mut Context<'_>) {
+        self.on_progress(id.slot, cx);
+    }
+
+    fn answered(&mut self, id: FetchId, mut answer: Answer, cx: &mut Context<'_>) {
+        self.counts.bytes_fetched += answer.bytes() as u64;
+        self.remaining.note_answer(id.slot, &answer);
+        let Some(&mut Source { part, incarnation, .. }) = self.source(id) else {
+            return self.advance_due(cx);
         };
-        if let Exchange::SlotSize { keys, .. } = answer {
-            // The page follows.
-            return self.fetching(slot).into_iter().for_each(|it| it.presizing.announce(keys));
+        if answer == Answer::Declined(Declined::Rebuilding) && incarnation.is_some() {
+            // The source has sent records before, but its copy is no longer complete. Those records may be wrong.
+            self.discard_fetched(id.slot, None, cx);
+        } else if part != Part::Buffer
+            && answer.stamp().is_some_and(|stamp| !self.accept_stamp(id, stamp, cx))
+        {
+            answer = Answer::Declined(Declined::Busy);
         }
-        self.budget.pages.spend(answer.bytes(), cx);
-        cx.fetched(from, answer.bytes());
-        if is_moving_here(slot, cx) {
-            self.budget.moves.spend(answer.bytes());
+        let mut is_whole = false;
+        if let (Answer::Page(page), Some(fetching)) = (&answer, self.fetching(id.slot)) {
+            is_whole = fetching.last_key.is_none() && page.end == ListEnd::Complete;
+            if part == Part::All && page.live > cx.config.capacity.large_slot_keys {
+                fetching.presizing.announce(page.live);
+            }
         }
-        let source = self.source(slot, from);
-        let wants_all = source.as_ref().is_some_and(|source| source.scope == FetchScope::All);
-        match answer {
-            Exchange::Supplemented { stamp, records, end, omitted, .. } if !wants_all => {
-                source.into_iter().for_each(|source| source.omitted = omitted);
-                self.store_records(slot, (from, session), stamp, records, end, cx);
-            }
-            Exchange::Rebuilt { stamp, records, end, .. } if wants_all => {
-                self.store_records(slot, (from, session), stamp, records, end, cx);
-            }
-            // A layout change copies only from a complete source.
-            Exchange::Buffered { .. } if is_moving_here(slot, cx) => {
-                self.request_failed(slot, from, session, cx)
-            }
-            Exchange::Buffered { writes, end, .. } => {
-                self.store_writes(slot, (from, session), writes, end, cx);
-            }
-            // The source is salvaging the slot, or is too busy.
-            _ => self.request_failed(slot, from, session, cx),
+        match self.fetch(id).and_then(|fetch| fetch.take_records(answer, cx)) {
+            Some((_, hints)) if part == Part::Buffer => self.store_writes(id, hints, cx),
+            Some((stamp, records)) => self.store_records(id, stamp, records, is_whole, cx),
+            None => {}
         }
+        self.on_progress(id.slot, cx);
     }
 
-    fn store_records(
+    fn run(
         &mut self,
-        slot: Slot,
-        (from, session): (MemberNumber, u64),
-        stamp: Stamp,
-        mut records: Vec<(Bytes, Bytes)>,
-        end: ListEnd<Bytes>,
+        id: FetchId,
+        task: FetchTask,
+        current: Result<Current, LoadError>,
         cx: &mut Context<'_>,
     ) {
-        let has_foreign_keys = records.iter().any(|(key, _)| Slot::of(key) != slot);
-        if has_foreign_keys
-            || !records.is_sorted_by(|left, right| left.0 < right.0)
-            || !self.accept_stamp(slot, from, stamp, cx)
-        {
-            return self.request_failed(slot, from, session, cx);
+        let Some(fetching) = self.fetching(id.slot) else { return };
+        if fetching.sources.get(&id.peer).is_none_or(|source| source.fetch.id != id) {
+            return;
         }
-        self.pending.fetches.remove(&session);
+        let older = &mut fetching.older;
+        let is_newer = |encoded: &Bytes| Record::time_of(encoded) > Some(older.since);
+        let replaced = match (&task, &current) {
+            (FetchTask::Join(key, fetched), Ok(current)) if is_newer(&fetched.record) => {
+                older.digest(id.slot, key, &current.record, cx)
+            }
+            _ => 0,
+        };
+        let result = task.run(id, current, cx);
+        if matches!(result, FetchResult::Stored(_)) {
+            older.sum = older.sum.wrapping_sub(replaced);
+        }
+        self.task_ended(id, result, cx);
+    }
+}
+
+impl Rebuilds {
+    fn source(&mut self, id: FetchId) -> Option<&mut Source> {
+        self.fetching(id.slot)?.sources.get_mut(&id.peer).filter(|source| source.fetch.id == id)
+    }
+
+    /// Rule R109: records whose keys are above all that were fetched before need no lookup. `is_whole`: they are all of the slot.
+    fn store_records(
+        &mut self,
+        id: FetchId,
+        stamp: Stamp,
+        mut records: Vec<(Bytes, Bytes)>,
+        is_whole: bool,
+        cx: &mut Context<'_>,
+    ) {
+        let slot = id.slot;
         self.counts.records_fetched += records.len() as u64;
-        let fetching = self.fetching(slot).expect("`accept_stamp` has found it");
-        let attempt = fetching.attempt;
-        let source = fetching.sources.get_mut(&from).expect("`accept_stamp` has found it");
-        source.receipt.note_page(records.iter().map(|(key, _)| key), &end);
-        if cx.config.bug.is(Bug::RecordNotStored) {
-            records.pop();
-        }
-        let is_small = source.after.is_none()
-            && end == ListEnd::Complete
-            && records.iter().map(|(_, record)| record.len()).sum::<usize>() < UNLOGGED_BYTES.get();
+        let rebuild = self.slots.get_mut(&slot).expect("the caller has found it");
+        let Phase::Fetching(fetching) = &mut rebuild.phase else {
+            unreachable!("the caller has found the fetch")
+        };
+        let fetch = &mut fetching.sources.get_mut(&id.peer).expect("the caller has found it").fetch;
+        let is_small =
+            is_whole && records.iter().map(|(_, it)| it.len()).sum::<usize>() < UNLOGGED_BYTES.get();
         let began_empty =
             !cx.config.bug.is(Bug::GainedSlotKeepsData) && !cx.config.bug.is(Bug::FillingServes);
         let known =
             records.partition_point(|(key, _)| !began_empty || Some(key) <= fetching.last_key.as_ref());
         let new = records.split_off(known);
-        source.begin_storing(records.len(), end);
-        source.incarnation = Some(stamp.incarnation);
-        for (key, record) in records {
-            let record = StampedRecord { stamp, record };
-            let task = RebuildTask::JoinFetched { attempt, from, record };
-            cx.look_up(slot, key, Task::Rebuild(Box::new(task)));
-        }
-        let outcome = self.append(slot, from, &new, !is_small, cx);
-        self.source_item_ended(slot, from, outcome, cx);
-    }
-
-    /// Rule R109: stores records whose keys are above all that were fetched before.
-    fn append(
-        &mut self,
-        slot: Slot,
-        from: MemberNumber,
-        records: &[(Bytes, Bytes)],
-        may_skip_log: bool,
-        cx: &mut Context<'_>,
-    ) -> ItemOutcome {
-        let Some((last, _)) = records.last() else { return ItemOutcome::Done };
-        let rebuild = self.slots.get_mut(&slot).expect("the caller has found it");
-        let Phase::Fetching(fetching) = &mut rebuild.phase else {
-            unreachable!("the caller has matched the phase")
-        };
-        let source = fetching.sources.get_mut(&from).expect("the caller has found it");
+        fetch.join(stamp, records, cx);
+        let Some((last, _)) = new.last() else { return };
         // A copy, so that the page is freed.
         fetching.last_key = Some(Bytes::copy_from_slice(last));
         let (older, is_compared, mut stored) = (&mut fetching.older, !is_moving_here(slot, cx), 0);
-        let unlogged = bulk::append(slot, records, may_skip_log, cx, |key, record, cx| {
-            source.receipt.note_stored(key);
+        let unlogged = bulk::append(slot, &new, !is_small, cx, |key, record, cx| {
             stored += 1;
             if is_compared {
                 older.sum = older.sum.wrapping_add(older.digest(slot, key, record, cx));
             }
         });
+        fetch.add_tasks(new.len());
+        for (at, (key, _)) in new.into_iter().enumerate() {
+            fetch.task_ended(if at < stored { FetchResult::Stored(key) } else { FetchResult::Failed });
+        }
         if let Some(lsn) = unlogged {
             rebuild.unlogged = lsn;
             self.unflushed.note_records(slot, cx.now.mono_ms);
         }
-        if stored == records.len() { ItemOutcome::Done } else { ItemOutcome::Failed }
-    }
-
-    /// Joins a record of the current attempt to the stored record of its key.
-    pub(super) fn join_fetched(
-        &mut self,
-        (slot, key): (Slot, &[u8]),
-        from: MemberNumber,
-        fetched: StampedRecord,
-        current: Current,
-        cx: &mut Context<'_>,
-    ) {
-        let older = &mut self.fetching(slot).expect("the caller has matched the phase").older;
-        let is_newer = Record::decode(fetched.record.clone()).is_ok_and(|record| record.hi > older.since);
-        let replaced = if is_newer { older.digest(slot, key, &current.record, cx) } else { 0 };
-        if cx.join_records(slot, key, &[fetched], current, SpaceUse::Data).is_err() {
-            return self.source_item_ended(slot, from, ItemOutcome::Failed, cx);
-        }
-        older.sum = older.sum.wrapping_sub(replaced);
-        self.source_item_stored(slot, from, key, cx);
     }
 
     /// A source that is rebuilding the slot itself has sent a page of its buffer.
-    fn store_writes(
-        &mut self,
-        slot: Slot,
-        (from, session): (MemberNumber, u64),
-        writes: Vec<Write>,
-        end: ListEnd<Bytes>,
-        cx: &mut Context<'_>,
-    ) {
-        self.pending.fetches.remove(&session);
-        let Some(fetching) = self.fetching(slot) else { return };
-        if fetching.sources.get(&from).is_some_and(SourceProgress::has_sent_records) {
-            // The source has sent records before, but its copy is no longer complete. Those records may be wrong.
-            self.discard_fetched(slot, None, cx);
-            return self.on_progress(slot, cx);
+    fn store_writes(&mut self, id: FetchId, hints: Vec<(Bytes, Bytes)>, cx: &mut Context<'_>) {
+        let fetch = self.fetch(id).expect("the caller has found it");
+        for record in hints {
+            let mut writes = buffered_writes(core::slice::from_ref(&record), id.peer);
+            writes.retain(|write| write.key == record.0);
+            fetch.add_tasks(writes.len().max(1));
+            if writes.is_empty() {
+                fetch.task_ended(FetchResult::Stored(record.0));
+            }
+            for write in writes {
+                cx.look_up_buffer(id.slot, write.key.clone(), BufferTask::Fetched(id, Arc::new(write)));
+            }
         }
-        let attempt = fetching.attempt;
-        let Some(source) = fetching.sources.get_mut(&from) else { return };
-        if writes.iter().any(|write| Slot::of(&write.key) != slot) {
-            return self.request_failed(slot, from, session, cx);
-        }
-        source.receipt.note_page(writes.iter().map(|write| &write.key), &end);
-        // A buffer is sent whole, whatever was asked for.
-        source.scope = FetchScope::All;
-        source.begin_storing(writes.len(), end);
-        for write in writes {
-            let key = write.key.clone();
-            cx.look_up_buffer(slot, key, BufferTask::Fetched(attempt, from, Arc::new(write)));
-        }
-        self.source_item_ended(slot, from, ItemOutcome::Done, cx);
     }
 
-    /// Whether records with this stamp may be joined now. If so, the local watermarks are raised to the stamp first.
-    fn accept_stamp(&mut self, slot: Slot, from: MemberNumber, stamp: Stamp, cx: &mut Context<'_>) -> bool {
-        let is_current = stamp.sender == from && cx.incarnations.accept(stamp.sender, stamp.incarnation);
+    /// Whether an answer with this stamp may be taken now. If so, the local watermarks are raised to the stamp first.
+    fn accept_stamp(&mut self, id: FetchId, stamp: Stamp, cx: &mut Context<'_>) -> bool {
+        let is_current = stamp.sender == id.peer && cx.incarnations.accept(stamp.sender, stamp.incarnation);
         if !is_current || stamp.epoch != cx.layout.epoch() || cx.storage().admits().is_err() {
             return false;
         }
-        let mut meta = cx.stored_meta(slot);
+        let mut meta = cx.stored_meta(id.slot);
         if stamp.fence < meta.fence || stamp.watermark < meta.watermark || stamp.watermark > stamp.fence {
             return false;
         }
-        let Some(fetching) = self.fetching(slot) else { return false };
-        match fetching.judge_page(stamp, meta.watermark, cx.config.bug) {
-            PageVerdict::Join => {}
-            PageVerdict::Reject => return false,
-            PageVerdict::StartOver => {
-                self.discard_fetched(slot, Some(stamp), cx);
-                return false;
-            }
+        let fetching = self.fetching(id.slot).expect("the caller has found it");
+        let are_records_outdated = stamp.watermark > meta.watermark
+            && fetching.sources.values().any(|source| source.incarnation.is_some())
+            && !cx.config.bug.is(Bug::FillKeptAboveItsLine);
+        let source = fetching.sources.get_mut(&id.peer).expect("the caller has found it");
+        if are_records_outdated || source.incarnation.is_some_and(|known| known != stamp.incarnation) {
+            self.discard_fetched(id.slot, Some(stamp), cx);
+            return false;
         }
+        (source.incarnation, source.failures) = (Some(stamp.incarnation), 0);
         let raised = stamp.fence > meta.fence || stamp.watermark > meta.watermark || !fetching.has_watermarks;
         fetching.has_watermarks = true;
         if raised {
             (meta.fence, meta.watermark) = (stamp.fence, stamp.watermark);
             meta.state = SlotState::Rebuilding { has_watermarks: true };
-            cx.mark_slot(slot, &meta, false);
+            cx.mark_slot(id.slot, &meta, false);
         }
         true
     }
@@ -241,62 +201,5 @@ impl Rebuilds {
         Trees::drop_count(slot, cx);
         cx.mark_slot(slot, &meta, true);
         self.begin_fetching(slot, has_watermarks, cx);
-    }
-
-    fn source(&mut self, slot: Slot, owner: MemberNumber) -> Option<&mut SourceProgress> {
-        self.fetching(slot)?.sources.get_mut(&owner)
-    }
-
-    /// A source has refused a request for the slot, because it still works under an older layout.
-    pub(crate) fn source_lags(&mut self, slot: Slot, from: MemberNumber, cx: &mut Context<'_>) {
-        if let Some(&mut SourceProgress { state: SourceState::Requested { session }, .. }) =
-            self.source(slot, from)
-        {
-            self.request_failed(slot, from, session, cx);
-        }
-    }
-
-    /// A request got no usable answer. It is repeated after a pause.
-    pub(super) fn request_failed(
-        &mut self,
-        slot: Slot,
-        from: MemberNumber,
-        session: u64,
-        cx: &mut Context<'_>,
-    ) {
-        self.pending.fetches.remove(&session);
-        if let Some(source) = self.source(slot, from) {
-            source.request_failed(session);
-        }
-        self.on_progress(slot, cx);
-    }
-
-    /// What a source has sent for a key in the current attempt is stored.
-    pub(super) fn source_item_stored(
-        &mut self,
-        slot: Slot,
-        from: MemberNumber,
-        key: &[u8],
-        cx: &mut Context<'_>,
-    ) {
-        if let Some(source) = self.source(slot, from) {
-            source.receipt.note_stored(key);
-        }
-        self.source_item_ended(slot, from, ItemOutcome::Done, cx);
-    }
-
-    /// Storing a record or write of the current attempt has ended.
-    pub(super) fn source_item_ended(
-        &mut self,
-        slot: Slot,
-        from: MemberNumber,
-        outcome: ItemOutcome,
-        cx: &mut Context<'_>,
-    ) {
-        let Some(source) = self.source(slot, from) else { return };
-        let was_last = source.item_ended(outcome, cx.config.bug);
-        if was_last {
-            self.on_progress(slot, cx);
-        }
     }
 }

@@ -66,6 +66,11 @@ impl Salvage {
         }
     }
 
+    /// The size of the values that are being offered.
+    pub(super) fn offered_bytes(&self) -> usize {
+        self.batch.iter().map(Write::value_bytes).sum()
+    }
+
     /// Takes the next batch from the queue.
     fn next_batch(&mut self, now_ms: u64) {
         let mut bytes = 0;

@@ -102,9 +102,9 @@ impl WriteScan {
     }
 }
 
-/// The buffered writes in a page of hints: the hints whose target is this server.
-pub(super) fn buffered_writes(page: &Page, me: MemberNumber) -> Vec<Write> {
-    let stored = page.records.iter().filter_map(|(_, record)| KeyHints::decode(record.clone()).ok());
-    let ours = stored.flat_map(|stored| stored.hints).filter(|hint| hint.targets.contains(&me));
+/// The buffered writes in a page of an owner's hints: those whose target is that owner itself.
+pub(super) fn buffered_writes(hints: &[(Bytes, Bytes)], owner: MemberNumber) -> Vec<Write> {
+    let stored = hints.iter().filter_map(|(_, record)| KeyHints::decode(record.clone()).ok());
+    let ours = stored.flat_map(|stored| stored.hints).filter(|hint| hint.targets.contains(&owner));
     ours.map(|hint| hint.write).collect()
 }

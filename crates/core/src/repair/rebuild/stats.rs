@@ -20,11 +20,17 @@ pub struct RebuildStats {
     pub slots_forced: u64,
     /// Writes from damaged slots that other owners have settled.
     pub writes_salvaged: u64,
-    /// Versions that could not be salvaged: the record cannot be decoded, the value was freed, or an older release
+    /// Versions that could not be salvaged: the record cannot be decoded, or an older release
     /// stored the version without the mark of its writer.
     pub versions_not_salvaged: u64,
     /// Records that other owners have sent.
     pub records_fetched: u64,
+    /// The size of all their answers.
+    pub bytes_fetched: u64,
+    /// The expected size of the answers that are on their way.
+    pub bytes_awaited: u64,
+    /// About how much the incomplete slots still need; `None` if that is not known yet.
+    pub bytes_left: Option<u64>,
     /// Writes that were added to the buffer.
     pub writes_buffered: u64,
     /// How often fetched records were dropped and fetched again.

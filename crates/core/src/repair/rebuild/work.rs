@@ -5,12 +5,11 @@ use super::{
     pending::{PendingRequests, WaitFor},
     phase::{BufferJoin, IncompleteSlots, Phase, SlotRebuild},
     presizing::Presizing,
+    remaining::Remaining,
     salvage::Salvage,
     scan::WriteScan,
-    serve::PageServer,
     source::Fetching,
     stats::RebuildStats,
-    throttle::FetchBudget,
     unflushed::Unflushed,
 };
 use crate::{
@@ -19,7 +18,7 @@ use crate::{
     bug::Bug,
     limits::{REBUILD_REST_MS, REBUILD_TIMEOUT_MS, REBUILD_WINDOW, REBUILD_WINDOW_BUSY},
     local::replica::Trees,
-    local::replica::{Context, bulk},
+    local::replica::{Context, Throttle, bulk, transfers},
     protocol::message::Watermarks,
     records::{slot::Slot, version::SlotState},
 };
@@ -50,11 +49,8 @@ pub(crate) struct Rebuilds {
     /// Slots that wait for an answer.
     active: BTreeSet<Slot>,
     pub(super) pending: PendingRequests,
-    /// Results of earlier attempts to fetch a slot carry lower numbers, and are ignored.
-    last_attempt: u64,
-    pub(super) budget: FetchBudget,
+    pub(super) remaining: Remaining,
     pub(super) unflushed: Unflushed,
-    pub(super) server: PageServer,
     /// Figures since the start.
     pub(super) counts: RebuildStats,
 }
@@ -65,7 +61,7 @@ impl Rebuilds {
         // Slots for hints come last, and may wait as long as an owner is down.
         let drops = self.to_drop.first().is_some_and(|slot| !slot.keeps_hints());
         let rebuilds = !self.slots.is_empty() || !self.set_back.is_empty() || drops;
-        !self.has_loaded_states || rebuilds || self.server.has_work()
+        !self.has_loaded_states || rebuilds
     }
 
     /// Whether a slot is known to be incomplete.
@@ -131,11 +127,6 @@ impl Rebuilds {
         if let Phase::Joining(joining) = self.phase_mut(slot)? { Some(joining) } else { None }
     }
 
-    /// Whether this attempt to fetch the slot is still under way.
-    pub(super) fn is_fetching(&self, slot: Slot, attempt: u64) -> bool {
-        matches!(self.phase(slot), Some(Phase::Fetching(fetching)) if fetching.attempt == attempt)
-    }
-
     /// Queues a slot according to what it waits for.
     fn enqueue(&mut self, slot: Slot, wait: WaitFor, now_ms: u64) {
         self.active.remove(&slot);
@@ -143,8 +134,8 @@ impl Rebuilds {
             WaitFor::Answer => _ = self.active.insert(slot),
             // The slot goes before slots that have not begun: fetched records become void when the GC watermark of
             // a source rises, so the slot should be finished soon.
-            WaitFor::Budget => self.due.push_front(slot),
-            WaitFor::RateLimit => self.due.push_back(slot),
+            WaitFor::Throttle(Throttle::Budget) => self.due.push_front(slot),
+            WaitFor::Throttle(Throttle::RateLimit) => self.due.push_back(slot),
             WaitFor::Flush(lsn) => self.unflushed.wait(slot, lsn),
             WaitFor::Backoff => {
                 let rebuild = self.slots.get_mut(&slot).expect("only an incomplete slot waits");
@@ -178,7 +169,11 @@ impl Rebuilds {
             self.advance(slot, cx);
         }
         let is_late = |slot: &&Slot| {
-            self.slots.get(*slot).is_some_and(|rebuild| rebuild.progress_ms + REBUILD_TIMEOUT_MS <= now_ms)
+            self.slots.get(*slot).is_some_and(|rebuild| {
+                let bytes =
+                    if let Phase::Salvaging(salvage) = &rebuild.phase { salvage.offered_bytes() } else { 0 };
+                rebuild.progress_ms + REBUILD_TIMEOUT_MS + transfers::transit_ms(bytes) <= now_ms
+            })
         };
         for slot in self.active.iter().filter(is_late).copied().collect::<Vec<_>>() {
             self.time_out_pending(slot);
@@ -192,8 +187,8 @@ impl Rebuilds {
         match self.phase_mut(slot) {
             Some(Phase::Salvaging(salvage)) => salvage.time_out(),
             Some(Phase::Buffering(scan) | Phase::Joining(BufferJoin { scan, .. })) => scan.time_out(),
-            Some(Phase::Fetching(fetching)) => fetching.time_out(),
-            Some(Phase::Marking | Phase::Dropping { .. }) | None => {}
+            // Each question of a fetch gets an answer.
+            Some(Phase::Marking | Phase::Dropping { .. } | Phase::Fetching(_)) | None => {}
         }
     }
 
@@ -207,11 +202,12 @@ impl Rebuilds {
         let mut rate_limited = 0;
         while self.active.len() < window
             && rate_limited < REBUILD_WINDOW.get()
-            && self.budget.allows(&self.pending, cx)
             && let Some(slot) = self.due.pop_front()
         {
-            if !self.active.contains(&slot) && self.advance(slot, cx) == Some(WaitFor::RateLimit) {
-                rate_limited += 1;
+            match (!self.active.contains(&slot)).then(|| self.advance(slot, cx)).flatten() {
+                Some(WaitFor::Throttle(Throttle::Budget)) => return,
+                Some(WaitFor::Throttle(Throttle::RateLimit)) => rate_limited += 1,
+                _ => {}
             }
         }
     }
@@ -252,7 +248,7 @@ impl Rebuilds {
                 self.begin_fetching(slot, has_watermarks, cx);
             }
             Phase::Fetching(fetching) => {
-                fetching.advance(slot, &mut rebuild.awaited, &mut self.pending, &self.budget, cx)?;
+                fetching.advance(slot, &mut rebuild.awaited, cx)?;
                 self.begin_joining(slot, cx);
             }
             Phase::Joining(joining) => {
@@ -281,14 +277,13 @@ impl Rebuilds {
     }
 
     pub(super) fn begin_fetching(&mut self, slot: Slot, has_watermarks: bool, cx: &mut Context<'_>) {
-        self.last_attempt += 1;
-        self.set_phase(slot, Phase::Fetching(Fetching::new(self.last_attempt, has_watermarks, cx)), cx);
+        self.set_phase(slot, Phase::Fetching(Fetching::new(has_watermarks, cx)), cx);
     }
 
     pub(super) fn begin_joining(&mut self, slot: Slot, cx: &mut Context<'_>) {
-        let Fetching { attempt, has_watermarks, .. } =
-            *self.fetching(slot).expect("the caller has matched the phase");
-        let joining = BufferJoin { attempt, has_watermarks, scan: WriteScan::default() };
+        let has_watermarks = self.fetching(slot).expect("the caller has matched the phase").has_watermarks;
+        let joining =
+            BufferJoin { attempt: cx.next_request_id(), has_watermarks, scan: WriteScan::default() };
         self.set_phase(slot, Phase::Joining(joining), cx);
     }
 
@@ -317,6 +312,7 @@ impl Rebuilds {
             slots_salvaging: (self.slots.len() - rebuilding) as u64,
             slots_rebuilding: rebuilding as u64,
             slots_waiting: rebuilds().filter(|rebuild| !rebuild.awaited.is_empty()).count() as u64,
+            bytes_left: if self.slots.is_empty() { Some(0) } else { self.remaining.bytes_left },
             ..self.counts
         }
     }

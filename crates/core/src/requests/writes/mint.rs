@@ -117,6 +117,11 @@ impl Coordinator {
                 return None;
             }
         };
+        // Stand-ins, and writes that no majority orders, rely on times that never go back (rule R141).
+        let (level, owners) = (self.operations.get(op)?.level, cx.layout.owners(place.of_keys()));
+        let is_ordered_by_time = level.need.is_below_majority(owners.len())
+            || !level.strict && owners.iter().any(|owner| !cx.is_live(*owner));
+        let clock = if is_ordered_by_time { cx.clock.uncorrected(clock) } else { clock };
         let (epoch, bug, me) = (cx.layout.epoch(), cx.config.bug, cx.actor());
         let write = self.operations.write(op)?;
         let nothing = Token::EMPTY;

@@ -10,6 +10,7 @@ use crate::{
     limits::{RELAY_BYTES, RELAY_MS, RELAY_WRITES},
     local::replica::Context,
     operations::WriteOp,
+    operations::relay::is_congested,
     operations::stand_in::hint,
     protocol::message::{Body, OpId, Terms},
     protocol::task::Members,
@@ -85,9 +86,10 @@ impl PendingRelays {
         let mut silent_relays: Members = routes.iter().map(|(relay, _)| *relay).filter(waits).collect();
         silent_relays.dedup();
         let write = minted.write.clone();
-        let pending = PendingWrite { slot, write, routes, silent_relays, since_ms: cx.now.mono_ms };
+        let mut pending = PendingWrite { slot, write, routes, silent_relays, since_ms: cx.now.mono_ms };
 
         if self.writes.len() >= RELAY_WRITES.get() || self.bytes + pending.bytes() > RELAY_BYTES.get() {
+            pending.routes.retain(|route| !is_congested(route, cx));
             return send_directly(op, &pending, cx);
         }
         self.bytes += pending.bytes();
@@ -115,7 +117,10 @@ impl PendingRelays {
     /// Time passed: sends writes directly if their relays have taken too long.
     pub(crate) fn tick(&mut self, cx: &mut Context<'_>) {
         let late = |pending: &PendingWrite| pending.since_ms + RELAY_MS <= cx.now.mono_ms;
-        self.take_all(late).iter().for_each(|(op, pending)| send_directly(*op, pending, cx));
+        for (op, mut pending) in self.take_all(late) {
+            pending.routes.retain(|route| !is_congested(route, cx));
+            send_directly(op, &pending, cx);
+        }
     }
 
     /// A new layout is valid, and members refuse what was sent under the old one.

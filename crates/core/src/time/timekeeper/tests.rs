@@ -43,7 +43,7 @@ impl Lab {
                 let Some(ahead_ms) = ahead_ms else { continue };
                 let wall_ms = (self.true_ms() - self.trip_ms as i64 / 3 + ahead_ms) as u64;
                 let sent_ms = self.mono_ms - self.trip_ms;
-                self.keeper.on_pong(Pong { from, sent_ms, heard_ms: self.mono_ms, wall_ms });
+                self.keeper.on_pong(Pong { from, sent_ms, heard_ms: self.mono_ms, wall_ms, leap_ms: 0 });
             }
         }
     }
@@ -117,6 +117,44 @@ fn a_step_of_all_clocks_is_followed_and_stops_collection() {
         lab.pass(CLOCK_LEAP_REST_MS);
         assert!(lab.keeper.judgement().may_collect());
     }
+}
+
+#[test]
+fn a_correction_ends_the_rest_after_a_leap() {
+    let mut lab = Lab::start(0, &[Some(0), Some(0)]);
+    for (off_ms, leap_ms) in [(HOUR_MS, HOUR_MS), (2_000, 2_000), (0, 0)] {
+        (lab.own_ms, lab.others) = (off_ms, vec![Some(off_ms), Some(off_ms)]);
+        lab.pass(2_000);
+        let judgement = lab.keeper.judgement();
+        assert_eq!((judgement.leap_ms as i64, judgement.may_collect()), (leap_ms, leap_ms == 0));
+    }
+}
+
+#[test]
+fn a_time_is_vouched_for_by_two_clocks_once_a_majority_has_agreed() {
+    let is_vouched = |lab: &Lab| lab.keeper.judgement().vouched_ahead_ms.is_some();
+    let starts = |others: &[Option<i64>]| {
+        let mut lab = Lab::start(0, others);
+        lab.pass(2 * CLOCK_PATIENCE_MS);
+        is_vouched(&lab)
+    };
+    assert!(starts(&[]) && starts(&[Some(0), None]) && starts(&[Some(0), Some(0), None, None, None]));
+    assert!(!starts(&[None]) && !starts(&[Some(HOUR_MS), None]) && !starts(&[Some(0), None, None, None]));
+    assert!(!starts(&[Some(0), None, None]), "half of all");
+    let mut lab = Lab::start(0, &[Some(0); 4]);
+    for (others, expected) in [([Some(0), None, None, None], true), ([None; 4], false)] {
+        lab.others = others.into();
+        lab.pass(CLOCK_MEMORY_MS + 1_000);
+        assert_eq!(is_vouched(&lab), expected, "{others:?}");
+    }
+}
+
+#[test]
+fn a_leap_is_not_certain_before_its_judgement_arrives() {
+    let lab = Lab::start(0, &[]);
+    let wall_ms = lab.keeper.wall_ms(5_000);
+    let leapt = Now { mono_ms: 5_000, wall_ms: wall_ms + HOUR_MS as u64, machine_ms: 0 };
+    assert_eq!(lab.keeper.judgement().vouched_ms(leapt), Some(wall_ms));
 }
 
 #[test]

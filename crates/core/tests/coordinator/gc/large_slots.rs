@@ -1,11 +1,11 @@
 //! How many records are read to list, repair and collect in a large slot. Here a slot is large from 129 keys on.
 
 use super::{COLLECTED_MS, MAJORITY, away, back, delete, held, set};
+use crate::exchanges::asks_roots;
 use crate::{cluster::Cluster, lists::scan};
 use clockwise_core::{
     bug::Bug,
     limits::{GC_CANDIDATE_MS, ROUND_TIMEOUT_MS, SCRUB_WAITING},
-    protocol::message::{Body, Exchange},
     protocol::request::{Basis, Op, Outcome},
     records::{slot::Slot, storage::Storage},
 };
@@ -21,7 +21,7 @@ fn empty(anti_entropy: bool) -> Cluster {
     let mut cluster = Cluster::new(3, 3, Bug::None);
     cluster.collect_large(128, Bug::None);
     if !anti_entropy {
-        cluster.lost = Some(|_, body| matches!(body, Body::Exchange(Exchange::Roots { .. })));
+        cluster.lost = Some(|_, body| asks_roots(body));
     }
     // This delays the regular scrub for a minute.
     cluster.servers.iter_mut().for_each(|server| server.store.pages_are_costly = true);

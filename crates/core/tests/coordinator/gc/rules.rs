@@ -248,9 +248,7 @@ fn what_a_round_finds_at_one_owner_alone_reaches_all() {
         set(&mut cluster, 1, key, "1");
     }
     // Each delete reaches one server only, and no server runs anti-entropy.
-    cluster.lost = Some(
-        |_, body| matches!(body, Body::Exchange(ask) if matches!(ask, clockwise_core::repair::anti_entropy::Exchange::Roots { .. })),
-    );
+    cluster.lost = Some(|_, body| crate::exchanges::asks_roots(body));
     for (at, key) in [(1, "{s}a"), (2, "{s}b"), (3, "{s}c")] {
         away(&mut cluster, at);
         let end = cluster.run(at, key, Op::Delete { basis: Basis::Plain }, ONE);

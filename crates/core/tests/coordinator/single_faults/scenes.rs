@@ -1,6 +1,7 @@
 //! The scenes, and what their owners must hold in the end.
 
 use super::run::Fault;
+use crate::exchanges::asks_roots;
 use crate::{
     cluster::{Cluster, level, plain},
     gc::{COLLECTED_MS, away, back},
@@ -11,7 +12,7 @@ use crate::{
 };
 use clockwise_core::{
     bug::Bug,
-    protocol::message::{Body, Exchange},
+    protocol::message::Body,
     protocol::request::{Basis, Level, Op, Outcome, Ticket},
     records::version::{Record, SlotMeta, SlotState},
     records::{slot::Slot, storage::Storage},
@@ -170,8 +171,7 @@ pub fn anti_entropy() -> Scene {
 /// The coordinator must pull a tombstone, and push another.
 pub fn gc_round() -> Scene {
     let mut scene = Scene::new(3, Cluster::collect);
-    scene.cluster.lost =
-        Some(|_, body| matches!(body, Body::Exchange(Exchange::Roots { .. }) | Body::Behind));
+    scene.cluster.lost = Some(|_, body| asks_roots(body) || *body == Body::Behind);
     scene.write_without(0, "a", DELETED);
     scene.write_without(2, "e", DELETED);
     scene.cluster.mono_ms += COLLECTED_MS;

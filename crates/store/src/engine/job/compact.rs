@@ -146,9 +146,7 @@ impl CompactJob {
                     _ => self.written.begin(disk, plan, stored).or(Err(None))?,
                 };
                 builder.add(stored, record).or(Err(None))?;
-                if record.is_none() {
-                    self.written.markers.add(key);
-                }
+                self.written.markers.add(key, record);
             }
         }
         Ok(false)

@@ -80,12 +80,10 @@ fn build(
         let (mut open, mut oldest) = (None, memtable.last());
         for entry in entries.by_ref().take(count) {
             pacer.add(entry.key().key.len() + entry.record().map_or(0, <[u8]>::len));
-            if entry.record().is_none() {
-                if !markers.is_needed(entry.key()) {
-                    continue;
-                }
-                markers.add(entry.key());
+            if entry.record().is_none() && !markers.is_needed(entry.key()) {
+                continue;
             }
+            markers.add(entry.key(), entry.record());
             let builder = match &mut open {
                 Some(builder) => builder,
                 None => open.insert(Builder::new(disk, output.cell, number, count as u64, options)?),

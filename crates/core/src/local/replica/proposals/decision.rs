@@ -73,7 +73,7 @@ pub(crate) fn replaced_by(
 ) -> Option<Replaced> {
     (record.retries.is_none() && replaces(write, &record.seen, record.mark, record.hi)).then(|| Replaced {
         item: digest.map_or_else(|| cx.item(slot, &write.key, record), |it| Item::with_digest(it, record)),
-        had_version: !record.versions.is_empty(),
+        had_version: record.has_value(),
         bytes: size::of_record(&write.key, record),
     })
 }
@@ -173,7 +173,7 @@ fn resized(
         Payload::Value { bytes, expires_ms, typed } => {
             Some(crate::changes::change::Entry::new(bytes, expires_ms, typed))
         }
-        Payload::Delete => None,
+        Payload::Freed { .. } | Payload::Delete => None,
     };
     NameIndexes::record_changed(slot, key, || Cow::Owned(write.delta()), cx);
     Ok(size::changed(slot, key, (old, size::of_entry(key, new.as_ref())), cx))

@@ -37,7 +37,7 @@ impl Victim {
         }
         let score = uses::score(key, cx);
         let (rank, expires_ms) = match record.plain(cx.now.wall_ms) {
-            None if record.versions.is_empty() => return None,
+            None if !record.has_value() => return None,
             None => ((0, record.hi), None),
             Some(version) => {
                 (eviction.rank(version.expires_ms, record.hi, (score, NEVER))?, version.expires_ms)
@@ -75,7 +75,7 @@ impl Victim {
 
     /// Whether this is still the record that was ranked.
     pub(super) fn is_unchanged(&self, record: &Record) -> bool {
-        record.hi == self.written && !record.versions.is_empty()
+        record.hi == self.written && record.has_value()
     }
 
     fn fresh_bytes(&self) -> i64 {

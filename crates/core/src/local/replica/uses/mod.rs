@@ -127,7 +127,7 @@ pub(crate) fn note(slot: Slot, key: &[u8], is_write: bool, cx: &mut Context<'_>)
         let (hash, mut is_full) = (hash(&cx.layout.spec().digest_key, scope, slot, key), false);
         for &owner in cx.layout_record.holders(slot) {
             if owner == cx.config.me {
-                sketch.note(hash, cx.clock.read(cx.now).wall_ms());
+                sketch.note(hash, cx.clock.present(cx.now).wall_ms());
             } else {
                 let unsent = cx.replica.uses.unsent.entry((scope, owner)).or_default();
                 unsent.push(hash);
@@ -197,7 +197,7 @@ fn ask_for_page(cx: &mut Context<'_>) {
 /// Handles a [`Body::Uses`].
 pub(crate) fn receive(peer: MemberNumber, slot: Option<Slot>, bytes: &[u8], cx: &mut Context<'_>) {
     let Some((scope, message)) = slot.and_then(|slot| UseMessage::decode(slot, bytes)) else { return };
-    let now_ms = cx.clock.read(cx.now).wall_ms();
+    let now_ms = cx.clock.present(cx.now).wall_ms();
     match (message, cx.replica.uses.sketches.get_mut(&scope).map(|(sketch, _)| sketch)) {
         (UseMessage::Notes(hashes), Some(sketch)) => {
             hashes.into_iter().for_each(|it| sketch.note(it, now_ms))

@@ -203,7 +203,8 @@ impl Record {
             rest.skip_mark()?;
         }
         if flags & FREED != 0 {
-            return rest.0.is_empty().then(ValueView::default);
+            // It has expired whatever the clock says.
+            return rest.0.is_empty().then(|| ValueView { expires_ms: Some(0), ..ValueView::default() });
         }
         let length = usize::try_from(rest.u64()?).ok()?;
         let value = Some(stored.len().checked_sub(length)?..stored.len());

@@ -18,6 +18,7 @@ const EXPIRES: u8 = 1 << 1;
 const DELETE: u8 = 1 << 2;
 const RETRIES: u8 = 1 << 3;
 const TYPED: u8 = 1 << 4;
+const FREED: u8 = 1 << 5;
 
 impl Write {
     /// Appends the encoded write.
@@ -25,6 +26,7 @@ impl Write {
         let register = if self.kind == Kind::Register { REGISTER } else { 0 };
         let payload = match &self.payload {
             Payload::Delete => DELETE,
+            Payload::Freed { typed, .. } => FREED + EXPIRES + u8::from(*typed) * TYPED,
             Payload::Value { expires_ms, typed, .. } => {
                 u8::from(expires_ms.is_some()) * EXPIRES + u8::from(*typed) * TYPED
             }
@@ -44,6 +46,8 @@ impl Write {
                 put_u64(out, *expires_ms);
             }
             put_bytes(out, bytes);
+        } else if let Payload::Freed { expires_ms, .. } = self.payload {
+            put_u64(out, expires_ms);
         }
         if let Some(retries) = &self.retries {
             retries.encode(out);
@@ -81,6 +85,9 @@ impl Write {
         let cmark = get_mark(reader, time)?;
         let payload = match flags & !(REGISTER | RETRIES) {
             DELETE => Payload::Delete,
+            flags if flags & !TYPED == FREED | EXPIRES => {
+                Payload::Freed { expires_ms: minimal_u64(reader)?, typed: flags & TYPED != 0 }
+            }
             flags if flags & !(EXPIRES | TYPED) == 0 => {
                 let expires_ms = if flags & EXPIRES != 0 { Some(minimal_u64(reader)?) } else { None };
                 Payload::Value {

@@ -1,12 +1,12 @@
-//! Finds the ranges in which two copies of a large slot differ, from the whole slot down to the narrowest ranges (rule R59).
+//! Finds the ranges in which two copies of a large slot differ, from the whole slot down to the narrowest ranges.
 //!
 //! A range whose sums are equal once is done: this server then has every record that the peer had in that range.
 
-use super::Unlisted;
 use crate::{
     Knob, knob,
     limits::{EXCHANGE_SUMS, RANGE_SHARE},
-    records::tree::{HashSpan, RangeSums, UnreadSpans},
+    records::tree::{HashSpan, RangeSums},
+    time::hlc::Hlc,
 };
 use alloc::{collections::BTreeMap, vec::Vec};
 
@@ -21,11 +21,17 @@ pub(super) struct Descent {
     /// The ranges to compare, and how often each has differed.
     open: BTreeMap<u32, u8>,
     differing: Vec<HashSpan>,
+    /// For the list of the whole slot, if the search is abandoned.
+    pub(super) above: Hlc,
 }
 
+/// An owner has no range sums, or so many ranges differ that reading the slot in key order costs less.
+#[derive(Debug)]
+pub(super) struct Abandoned;
+
 impl Descent {
-    pub(super) fn new() -> Descent {
-        Descent { open: BTreeMap::from([(1, 0)]), differing: Vec::new() }
+    pub(super) fn new(above: Hlc) -> Descent {
+        Descent { open: BTreeMap::from([(1, 0)]), differing: Vec::new(), above }
     }
 
     /// The ranges to ask for next.
@@ -34,18 +40,15 @@ impl Descent {
     }
 
     /// Takes the peer's sums for [`Descent::names`].
-    /// Returns what is left to list, once the search has ended or was abandoned.
+    /// Returns the differing hashes in order, once the search has ended.
     pub(super) fn compare(
         &mut self,
         own: Option<&RangeSums>,
         their_depth: u8,
         theirs: &[u64],
-    ) -> Option<Unlisted> {
+    ) -> Result<Option<Vec<HashSpan>>, Abandoned> {
         let names = self.names();
-        let Some(own) = own else { return Some(Unlisted::Keys { after: None }) };
-        if theirs.len() != names.len() {
-            return Some(Unlisted::Keys { after: None });
-        }
+        let own = own.filter(|_| theirs.len() == names.len()).ok_or(Abandoned)?;
         let depth = u32::from(own.depth().min(their_depth));
         for (name, theirs) in names.into_iter().zip(theirs) {
             let times = self.open.remove(&name).expect("it was asked for") + 1;
@@ -59,11 +62,9 @@ impl Descent {
             }
         }
         if self.differing.len() * RANGE_SHARE.get() > 1 << depth {
-            Some(Unlisted::Keys { after: None })
-        } else if self.open.is_empty() {
-            Some(Unlisted::Spans(UnreadSpans::new(core::mem::take(&mut self.differing))))
-        } else {
-            None
+            return Err(Abandoned);
         }
+        self.differing.sort_unstable();
+        Ok(self.open.is_empty().then(|| core::mem::take(&mut self.differing)))
     }
 }

@@ -1,10 +1,11 @@
 //! A source reads the next page of a large slot while the receiver stores the last one.
 
+use super::page::PageFill;
 use crate::{
     Knob, knob,
     local::{audit::Transfer, replica::Context},
-    protocol::message::Stamp,
-    records::storage::{JobId, Page, PageLimit},
+    protocol::message::{ListEnd, Stamp},
+    records::storage::{JobId, Page},
 };
 use alloc::vec::Vec;
 use bytes::Bytes;
@@ -32,18 +33,14 @@ struct EarlyPage {
 pub(super) struct ReadAhead(Vec<EarlyPage>);
 
 impl ReadAhead {
-    /// A page of `sent_bytes` has ended at `after`. Reads on. The caller has checked that a request would be served now.
-    pub(super) fn begin(
-        &mut self,
-        transfer: Transfer,
-        sent_bytes: usize,
-        after: &Bytes,
-        limit: PageLimit,
-        cx: &mut Context<'_>,
-    ) {
-        let began_ms = cx.now.mono_ms;
-        if sent_bytes >= AHEAD_BYTES.get() && self.0.len() < AHEAD_PAGES.get() {
-            let (stamp, job) = (cx.stamp(transfer.slot), transfer.read_page(Some(after.clone()), limit, cx));
+    /// Reads on after a page that is about to be sent. The caller has checked that a request would be served now.
+    pub(super) fn begin(&mut self, fill: &PageFill, cx: &mut Context<'_>) {
+        if let ListEnd::More(last) = &fill.page.end
+            && fill.bytes >= AHEAD_BYTES.get()
+            && self.0.len() < AHEAD_PAGES.get()
+        {
+            let (transfer, began_ms) = (fill.transfer, cx.now.mono_ms);
+            let (stamp, job) = (cx.stamp(transfer.slot), fill.read(Some(last.clone()), cx));
             self.0.push(EarlyPage { transfer, job, stamp, began_ms, page: None });
         }
     }

@@ -36,7 +36,7 @@ pub(super) struct BlockedOwners {
 }
 
 impl BlockedOwners {
-    /// An owner asks for the first page of a slot. Every rebuild begins so, and its owner does not vote until its end.
+    /// An owner asks a question that continues no earlier one. Every rebuild begins so, and its owner does not vote until its end.
     pub(super) fn begin_pass(&mut self, from: MemberNumber, slot: Slot, now_ms: u64) {
         self.began_ms.insert((slot, from), now_ms);
     }
