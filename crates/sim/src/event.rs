@@ -11,6 +11,10 @@ use std::{cmp::Ordering, collections::BinaryHeap};
 pub enum Event {
     /// A frame arrives.
     Frame { from: usize, to: usize, session: u64, bytes: Bytes },
+    /// The bottleneck has carried what a connection has sent in its turn.
+    Turn,
+    /// A part of a frame arrives through the bottleneck.
+    Bytes { from: usize, to: usize },
     /// One end of a link learns that its session is gone.
     LinkDown { at: usize, peer: usize, session: u64 },
     /// The ends of a dead link try to connect again.

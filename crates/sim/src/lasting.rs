@@ -1,4 +1,4 @@
-//! Faults that last long enough for a verdict on a server's fitness: hung disks, packet loss and long absences.
+//! Faults that last long enough for a verdict on a server's fitness: hung disks, packet loss, narrow links and long absences.
 
 use crate::{
     apps::history::Health,
@@ -31,6 +31,8 @@ pub enum LastingFault {
     Disk(Hang),
     /// Its links lose a fifth of their packets.
     PacketLoss,
+    /// It receives only so many bytes a second.
+    Narrow(u64),
     /// Its process is killed.
     Absence,
 }
@@ -43,11 +45,12 @@ impl LastingFault {
             return None;
         }
         let mut rng = stream(plan.seed, "lasting", 0);
-        let fault = match rng.u8(..6) {
+        let fault = match rng.u8(..8) {
             0 => LastingFault::Disk(Hang::Tables),
             1 => LastingFault::Disk(Hang::Writes),
             2 => LastingFault::Disk(Hang::Everything),
             3 => LastingFault::PacketLoss,
+            4 | 5 => LastingFault::Narrow(rng.u64(10_000..200_000)),
             _ => LastingFault::Absence,
         };
         Some((fault, rng.u64(3_000_000..12_000_000)))

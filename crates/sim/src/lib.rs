@@ -13,8 +13,8 @@
 //! | [`profile`] | fault profiles, and the plan of a run |
 //! | [`knobs`] | which limits are tiny in a run |
 //! | `server`, `clock` | one server: processes, disk and clocks |
-//! | `network`, `frame` | links and the frames on them |
-//! | `lasting` | hung disks, packet loss and long absences |
+//! | `network`, `bottleneck`, `frame` | links, their bandwidth, and the frames on them |
+//! | `lasting` | hung disks, packet loss, narrow links and long absences |
 //! | `connection` | the server's side of a Redis connection |
 //! | [`apps`] | clients that use locks, counters, tokens, `WATCH` and pipelines, with their checkers |
 //! | [`batches`] | clients that use transactions on one slot and large collections, with their checkers |
@@ -32,6 +32,8 @@
 
 pub mod apps;
 pub mod batches;
+#[doc(hidden)]
+pub mod bottleneck;
 pub mod catch;
 pub mod checkers;
 #[doc(hidden)]

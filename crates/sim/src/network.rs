@@ -288,6 +288,18 @@ impl Network {
         news
     }
 
+    /// The session over which a server can send to another.
+    pub fn session(&mut self, from: usize, to: usize) -> Option<u64> {
+        let (link, direction) = self.link(from, to);
+        (link.alive && link.lanes[direction].up).then_some(link.session)
+    }
+
+    /// Whether one direction is cut.
+    pub fn is_cut(&mut self, from: usize, to: usize) -> bool {
+        let (link, direction) = self.link(from, to);
+        link.lanes[direction].cut.is_some()
+    }
+
     /// Whether the link has a session.
     pub fn is_alive(&mut self, a: usize, b: usize) -> bool {
         self.link(a, b).0.alive

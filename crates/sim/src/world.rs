@@ -13,6 +13,7 @@ mod layout_log;
 mod leases;
 mod links;
 pub mod namespaces;
+mod narrow;
 mod overload;
 mod reach;
 mod retry;
@@ -24,6 +25,7 @@ mod unfinished;
 
 use crate::{
     apps::{Applications, Users},
+    bottleneck::Bottleneck,
     client::{Client, ClientAnswer},
     event::{Event, FaultEnd, Queue},
     history::{History, Operation},
@@ -99,6 +101,7 @@ pub struct World {
     pub queue: Queue,
     pub servers: Vec<SimServer>,
     pub network: Network,
+    pub bottleneck: Option<Bottleneck>,
     pub clients: Vec<Client>,
     /// In profiles with applications, these take the place of `clients`.
     pub apps: Option<Box<dyn Users>>,
@@ -158,6 +161,7 @@ impl World {
         let mut world = World {
             queue: Queue::default(),
             network: Network::new(count, plan.style, stream(plan.seed, "network", 0)),
+            bottleneck: None,
             clients: Vec::new(),
             apps: setup::users(&plan),
             history: History::default(),
@@ -254,6 +258,8 @@ impl World {
         }
         match event {
             Event::Frame { from, to, session, bytes } => self.frame_arrives(from, to, session, bytes),
+            Event::Turn => narrow::next_turn(self),
+            Event::Bytes { from, to } => narrow::bytes_arrive(self, from, to),
             Event::LinkDown { at, peer, session } => {
                 if self.network.notice(at, peer, session) {
                     self.link_changes(at, peer, LinkState::Down);
@@ -422,7 +428,7 @@ impl World {
 /// The server that must run to handle an event. If it is paused, the event waits.
 fn addressee(event: &Event) -> Option<usize> {
     match event {
-        Event::Frame { to, .. } => Some(*to),
+        Event::Frame { to, .. } | Event::Bytes { to, .. } => Some(*to),
         Event::LinkDown { at, .. } => Some(*at),
         Event::Request { server, .. }
         | Event::Tick { server, .. }

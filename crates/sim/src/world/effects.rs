@@ -1,6 +1,6 @@
 //! Carries out the effects of servers: syncs logs, runs jobs, sends and receives frames.
 
-use super::duties::Duties;
+use super::{duties::Duties, narrow};
 use crate::{
     event::Event,
     network::{Frame, Sent},
@@ -100,15 +100,8 @@ impl World {
         self.stats.frames += 1;
         self.stats.batches += u64::from(crate::frame::batched(message).is_some());
         self.stats.large_frames += u64::from(frame.bytes.len() >= LARGE_MESSAGE_BYTES.get());
-        let sent = self.network.send(server, peer, frame, now_us);
+        let sent = narrow::send(self, (server, peer), frame);
         self.trace.line(now_us, || format!("{me} -> {to} {sent:?} {:?}", message.body));
-        if let Sent::Arrives { session, at_us } = &sent {
-            for &at_us in at_us {
-                let frame =
-                    Event::Frame { from: server, to: peer, session: *session, bytes: frame.bytes.clone() };
-                self.queue.at(at_us, frame);
-            }
-        }
         sent
     }
 

@@ -1,6 +1,7 @@
 //! Injects faults: what goes wrong, when, and for how long. Every fault is counted, and every one ends.
 
 use crate::{
+    bottleneck::Bottleneck,
     event::{Event, FaultEnd},
     lasting::LastingFault,
     network::Cut,
@@ -205,6 +206,9 @@ impl World {
         match fault {
             LastingFault::Disk(hang) => self.hung_disks.hang(server, hang),
             LastingFault::PacketLoss => self.network.lose_packets(server, 200),
+            LastingFault::Narrow(bytes_per_s) => {
+                self.bottleneck = Some(Bottleneck::new(&[server], bytes_per_s))
+            }
             LastingFault::Absence => self.stop_server(server, Stop::Kill),
         }
     }
@@ -371,6 +375,7 @@ impl World {
             }
             FaultEnd::Lasting { server } => {
                 self.network.lose_packets(server, 0);
+                self.bottleneck.iter_mut().for_each(|narrow| narrow.bytes_per_s = u64::MAX);
                 self.hung_disks.release(server).into_iter().for_each(|event| self.queue.after(0, event));
             }
             FaultEnd::Break { a, b } => self.break_link(a, b),

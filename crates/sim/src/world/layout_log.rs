@@ -7,7 +7,6 @@ use crate::{
 use clockwise_core::{
     base::ids::{Epoch, MemberNumber},
     bug::Bug,
-    limits::ROUND_FETCHES,
     membership::layout_log::{InvalidStep, LayoutChange, LayoutLogOut, LayoutRecord, Stage},
     protocol::message::LayoutMessage,
 };
@@ -155,8 +154,7 @@ impl World {
             processes.map(|process| process.layout_log.newest()).any(|newest| newest.next().is_some())
         };
         let lacks = |world: &World| members(world).into_iter().any(|at| world.servers[at].process.is_none());
-        // A new owner that has lost its sums in a crash fetches thousands of slots, so many at a time.
-        let until_us = self.queue.now_us() + AGREE_US * (ROUND_FETCHES.real / ROUND_FETCHES.get()) as u64;
+        let until_us = self.queue.now_us() + AGREE_US;
         while (lacks(self) || digests(self).len() > 1 || changes(self))
             && self.broken.is_none()
             && self.queue.now_us() < until_us

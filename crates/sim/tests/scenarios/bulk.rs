@@ -1,4 +1,4 @@
-//! Bulk copies (rules R109 and R110). Where anti-entropy is off, only the rebuild can bring a record.
+//! Bulk copies (rule R109). Where anti-entropy is off, only the rebuild can bring a record.
 
 use super::{ALL, Lab};
 use clockwise_core::{

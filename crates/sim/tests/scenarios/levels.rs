@@ -1,4 +1,4 @@
-//! All pairs of R and W for N = 3, with none, one and two servers stopped.
+//! All pairs of R and W for N = 3, with none, one and two servers stopped; and two sites at different levels.
 
 use super::{Lab, QUORUM, plain};
 use clockwise_core::{
@@ -6,7 +6,7 @@ use clockwise_core::{
     protocol::request::{Level, Need, Op},
     records::slot::Slot,
 };
-use clockwise_sim::{client::ClientAnswer, server::Stop};
+use clockwise_sim::{client::ClientAnswer, network::Cut, profile::RunPlan, server::Stop};
 
 fn level(count: u8) -> Level {
     Level { need: Need::Count(count), strict: true }
@@ -103,4 +103,42 @@ fn stale_direct_reads(bug: Bug) -> usize {
 #[test]
 fn a_direct_read_finds_a_write_that_one_owner_has_missed() {
     assert_eq!([Bug::None, Bug::HeadsNotCompared].map(stale_direct_reads), [0, 1]);
+}
+
+#[test]
+fn sites_that_were_apart_agree_on_the_later_write_and_lose_no_other() {
+    const LOCAL: Level = Level { need: Need::LocalQuorum, strict: true };
+    let mut lab =
+        Lab::planned(RunPlan { places: 2, replicas: 5, anti_entropy: true, ..RunPlan::quiet(5, Bug::None) });
+    let (large, small) = ([1, 3, 5], [2, 4]);
+    let links = Vec::from_iter(large.iter().flat_map(|&a| small.iter().flat_map(move |&b| [(a, b), (b, a)])));
+    lab.wait_ms(1_000);
+    links.iter().for_each(|&(from, to)| _ = lab.world.network.cut(from - 1, to - 1, Cut::Stall));
+    lab.wait_ms(5_000);
+    // The small site has lowered its level, and the large one goes on at the default.
+    let mut last = Vec::new();
+    for (key, writers) in [("only-small", &[2][..]), ("small-last", &[1, 2]), ("large-last", &[2, 1])] {
+        lab.use_key(key);
+        let change = lab.ask(2, Op::Rmw { change: Default::default() }, LOCAL, None);
+        assert!(matches!(change, Some(ClientAnswer::Rejected(_))), "only a majority decides: {change:?}");
+        let mut value = 0;
+        for &server in writers {
+            let level = if small.contains(&server) { LOCAL } else { Level::DEFAULT };
+            value = lab.set(server, level);
+            assert_eq!(lab.values(server + 2, level), [value], "{key}: each site reads its own write");
+            lab.wait_ms(20);
+        }
+        last.push((lab.key, value));
+    }
+    // What has waited on the links is lost.
+    for server in small {
+        lab.stop(server, Stop::Kill);
+    }
+    lab.world.network.calm(lab.world.queue.now_us());
+    small.into_iter().for_each(|server| lab.start(server));
+    lab.wait_ms(60_000);
+    for (key, value) in last {
+        lab.key = key;
+        (1..=5).for_each(|server| assert_eq!(lab.values(server, level(1)), [value], "{key} at s{server}"));
+    }
 }

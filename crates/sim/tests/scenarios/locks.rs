@@ -2,9 +2,15 @@
 
 use super::*;
 use clockwise_commands::Environment;
+use clockwise_core::{
+    changes::transaction::AttemptId,
+    records::{slot::Slot, version::Record},
+};
 use clockwise_sim::{
     Profile,
     commands::{RequestId, SimConnection},
+    event::FaultEnd,
+    server::ProcessState,
 };
 use clockwise_wire::resp::Reply;
 use std::collections::BTreeMap;
@@ -93,6 +99,14 @@ impl Scene {
         }
     }
 
+    fn is_locked(&mut self, key: &str, server: usize) -> bool {
+        assert!(self.now_ms < 10_000, "{key} is never locked");
+        let at_us = self.lab.world.queue.now_us();
+        let records = self.lab.world.servers[server - 1].records_of(Slot::of(key.as_bytes()), at_us).unwrap();
+        let is_lock = |stored: &Bytes| AttemptId::holding(&Record::decode(stored.clone()).unwrap()).is_some();
+        records.iter().any(|(name, stored)| name == key && is_lock(stored))
+    }
+
     /// The clients that have got an error or waited for a second.
     fn starved(&self) -> Vec<(&str, u64)> {
         let starved =
@@ -138,5 +152,29 @@ fn a_busy_key_is_free_within_a_second_of_the_death_of_its_clients_server() {
         scene.connect(victim % 3 + 1, "MULTI, INCR a, INCR b, EXEC");
         scene.run(1_500);
         assert_eq!(scene.starved(), [], "without s{victim}");
+    }
+}
+
+#[test]
+fn a_request_that_waits_at_a_lock_does_not_wait_for_a_frozen_proposer() {
+    for (holder, frozen, asker) in [(1, 2, 3), (2, 3, 1), (3, 1, 2)] {
+        let mut scene = Scene::new(Bug::None);
+        // `WATCH` keeps the transaction at its client's server.
+        scene.connect(holder, "WATCH a, MULTI, INCR a, INCR b, INCR c, INCR d, EXEC");
+        scene.run(100);
+        while !["a", "b", "c", "d"].iter().all(|key| scene.is_locked(key, frozen)) {
+            scene.run(1);
+        }
+        scene.lab.world.servers[holder - 1].state = ProcessState::Paused;
+        for pipeline in ["INCR a", "INCR b", "INCR c", "INCR d"] {
+            scene.connect(asker, pipeline);
+        }
+        scene.run(500);
+        scene.lab.world.servers[frozen - 1].state = ProcessState::Paused;
+        let process_number = scene.lab.world.servers[holder - 1].process_number;
+        scene.lab.world.end_fault(FaultEnd::Resume { server: holder - 1, process_number });
+        scene.run(4_000);
+        let longest_ms = scene.clients[1..].iter().map(|client| client.longest_ms).max();
+        assert!(longest_ms < Some(3_500), "s{frozen} is frozen: {longest_ms:?}");
     }
 }

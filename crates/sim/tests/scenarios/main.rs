@@ -37,6 +37,7 @@ mod stalls;
 mod starts;
 mod stragglers;
 mod time;
+mod trouble;
 
 use bytes::Bytes;
 use clockwise_commands::Environment;

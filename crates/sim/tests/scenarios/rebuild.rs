@@ -4,7 +4,10 @@
 use super::{ALL, Lab, QUORUM, STRICT, anti_entropy::lab, causal, plain};
 use clockwise_core::{
     bug::Bug,
+    membership::layout_log::LayoutChange,
+    placement::layout::LayoutSpec,
     protocol::request::{Level, Need, Op},
+    records::slot::Slot,
 };
 use clockwise_sim::{client::ClientAnswer, profile::RunPlan, server::Stop};
 
@@ -269,6 +272,53 @@ fn two_owners_are_damaged_in_the_same_slot() {
         lab.use_key("{tag}meanwhile");
         assert_eq!(lab.values(2, STRICT), [number]);
     }
+}
+
+#[test]
+fn two_damaged_owners_hold_a_proposal() {
+    let mut lab = lab(Bug::None);
+    lab.in_tables();
+    let holds = |lab: &Lab, server: usize| lab.world.servers[server - 1].stats().any(|it| it.proposals > 0);
+    let old_tables = [2, 3].map(|server| lab.tables(server));
+    lab.send(1, Op::Rmw { change: Default::default() }, STRICT, None);
+    assert!((0..10_000).any(|_| {
+        lab.world.run_for(10);
+        holds(&lab, 2) && holds(&lab, 3)
+    }));
+    lab.stop_all(&[1, 2, 3], Stop::Clean);
+    for (server, old) in (2..).zip(old_tables) {
+        let new = Vec::from_iter(lab.tables(server).into_iter().filter(|table| !old.contains(table)));
+        assert!(lab.world.servers[server - 1].disk.files.damage_tables(&new) > 0);
+        lab.start(server);
+        lab.look(server);
+    }
+    assert!(holds(&lab, 2) && holds(&lab, 3));
+    lab.start(1);
+    lab.wait_ms(LONG_MS);
+    lab.is_rebuilt();
+}
+
+#[test]
+fn a_new_owner_passes_over_a_source_whose_own_rebuild_waits() {
+    let mut lab = Lab::planned(RunPlan::quiet(4, Bug::None));
+    lab.wait_ms(3_000);
+    lab.use_key(KEYS[0]);
+    lab.set(1, ALL);
+    let slot = Slot::of(KEYS[0].as_bytes());
+    let (owners, new): (Vec<usize>, Vec<usize>) =
+        (1..=4).partition(|it| lab.world.servers[it - 1].owns(slot));
+    lab.stop(owners[0], Stop::Power);
+    lab.world.replace_disk(owners[0] - 1);
+    lab.stop(owners[1], Stop::Kill);
+    lab.start(owners[0]);
+    lab.wait_ms(8_000);
+    assert!(lab.slots_to_rebuild(owners[0]) > 0);
+    let (on, wanted) =
+        (lab.world.record.epoch(), LayoutSpec { replicas: 4, ..lab.world.record.layout().spec().clone() });
+    lab.world.change_layout(new[0] - 1, LayoutChange::Begin { on, wanted, dead: Vec::new() }).unwrap();
+    lab.wait_ms(LONG_MS);
+    assert!(lab.world.servers[new[0] - 1].process.as_ref().unwrap().record.next().is_some());
+    assert_eq!(lab.slots_to_rebuild(new[0]), 0);
 }
 
 #[test]

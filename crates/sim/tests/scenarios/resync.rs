@@ -1,4 +1,4 @@
-//! Resync: after an absence a server fetches what it missed by time, and nobody lists keys (rule R108).
+//! Resync: after an absence a server fetches what it missed by time, and nobody lists keys.
 
 use super::{Lab, ONE, QUORUM, anti_entropy::lab};
 use clockwise_core::{

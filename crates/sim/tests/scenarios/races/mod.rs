@@ -2,6 +2,7 @@
 
 mod deletes;
 mod expiry;
+mod freeing;
 mod pacing;
 mod replies;
 mod watch;
@@ -35,8 +36,12 @@ fn show(reply: &Reply) -> String {
 
 impl Race {
     fn new(servers: usize, is_namespace: bool, bug: Bug) -> Race {
-        let mut lab =
-            Lab::planned(RunPlan { profile: Profile::CommandsFive, ..RunPlan::quiet(servers, bug) });
+        Race::planned(RunPlan::quiet(servers, bug), is_namespace)
+    }
+
+    fn planned(plan: RunPlan, is_namespace: bool) -> Race {
+        let (servers, bug) = (plan.shards.len(), plan.bug);
+        let mut lab = Lab::planned(RunPlan { profile: Profile::CommandsFive, ..plan });
         lab.wait_ms(3_500);
         let database = Database::ZERO.within(Namespace::new(1, 7).filter(|_| is_namespace));
         let connect = |seed| {
@@ -64,7 +69,11 @@ impl Race {
                 if step % 100 == 99 {
                     connection.tick();
                 }
-                for (id, request) in connection.advance(wall_ms) {
+                for (id, mut request) in connection.advance(wall_ms) {
+                    if let Op::Set { expires_ms: Some(expires_ms), .. } = &mut request.op {
+                        // The world takes a time to live.
+                        *expires_ms -= wall_ms;
+                    }
                     self.tickets += 1;
                     world.request_arrives(server - 1, self.tickets, request, None);
                     open.insert(self.tickets, (server - 1, id));
