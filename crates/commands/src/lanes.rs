@@ -409,7 +409,8 @@ fn shared_commands<T>(held: &VecDeque<HeldCommand<T>>, env: &Environment, oldest
         count = if is_read { count } else { at + 1 };
     }
     // A batch takes two round trips, and a plain write that joins one needs a majority to be deleted.
-    if changes > 1 || count > 2 && has_several_keys { count } else { 0 }
+    let is_worth_it = count > 2 && has_several_keys && !env.write.need.is_below_majority(env.replicas);
+    if changes > 1 || is_worth_it { count } else { 0 }
 }
 
 /// The same in a namespace.

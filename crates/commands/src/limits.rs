@@ -161,6 +161,8 @@ pub(crate) const FETCH_ROUNDS: usize = 8;
 pub(crate) const SPARE_FETCHES: usize = 32;
 /// How often a command reads a key again whose collection was replaced during the read.
 pub(crate) const REPLACED_READS: usize = 16;
+/// How often a read below a majority gets pages that do not fit their root, before it asks the proposer.
+pub(crate) const COPY_ATTEMPTS: usize = 8;
 /// A change that stores a part of a new collection ends with the page that reaches this many bytes, ...
 pub(crate) const LOAD_BYTES: Knob = knob!(LOAD_BYTES, 2 * 1024 * 1024, 1..=4_096);
 /// ... or this many pages.

@@ -44,6 +44,8 @@ pub(crate) struct Store {
     pub(crate) scripts: Option<RunScript>,
     /// A plain write then replaces a lock.
     pub(crate) is_sloppy: bool,
+    /// The level of reads, if it is not that of writes.
+    pub(crate) read_level: Option<Level>,
     /// The attempts that have a record.
     pub(crate) attempts: BTreeSet<AttemptId>,
     /// Ended attempts keep their locks until a request meets them.
@@ -123,7 +125,11 @@ impl Store {
     pub(crate) fn env(&self) -> Environment {
         crate::limits::ARE_SMALL.set(!self.has_large_limits);
         let quorum = if self.is_sloppy { Level::SLOPPY } else { Level::DEFAULT };
-        Environment { read: quorum, write: quorum, ..Environment::with_defaults(self.wall_ms << 8) }
+        Environment {
+            read: self.read_level.unwrap_or(quorum),
+            write: quorum,
+            ..Environment::with_defaults(self.wall_ms << 8)
+        }
     }
 
     pub(crate) fn live(&self, key: &[u8]) -> Option<Entry> {
@@ -258,7 +264,7 @@ impl Store {
     fn request(&mut self, Request { key, op, .. }: Request, meanwhile: Meanwhile<'_>) -> Outcome {
         let is_plain = matches!(op, Op::Set { .. } | Op::Delete { .. });
         let change = match op {
-            Op::Rmw { .. } if self.has_no_majority => {
+            Op::Rmw { .. } | Op::Await { .. } if self.has_no_majority => {
                 return Outcome::Rejected(Rejected::NoQuorum { required: 2, alive: 1 });
             }
             Op::Rmw { change } => Some(change),

@@ -118,6 +118,8 @@ pub struct SlotDraft<'a> {
     pub(crate) scope: ChangeScope,
     /// The change has several commands, and ends with [`Draft::write_trees`](crate::Draft::write_trees).
     pub(crate) keeps_trees: Cell<bool>,
+    /// These commands only happen to share the change, and can be sent apart.
+    pub(crate) is_round: Cell<bool>,
 }
 
 impl fmt::Debug for SlotDraft<'_> {
@@ -157,8 +159,17 @@ impl<'a> SlotDraft<'a> {
     /// Begins with the values of `view`. `anchor`: the stored key of the request.
     #[inline]
     pub fn new(anchor: &'a Bytes, view: &'a dyn View, conditions: Conditions) -> SlotDraft<'a> {
-        let (contents, fault, keeps_trees) = Default::default();
-        SlotDraft { view, anchor, conditions, contents, fault, scope: ChangeScope::Indivisible, keeps_trees }
+        let (contents, fault, keeps_trees, is_round) = Default::default();
+        SlotDraft {
+            view,
+            anchor,
+            conditions,
+            contents,
+            fault,
+            scope: ChangeScope::Indivisible,
+            keeps_trees,
+            is_round,
+        }
     }
 
     fn contents(&self) -> RefMut<'_, UsedKeys> {

@@ -6,7 +6,8 @@ use clockwise_core::limits::{
     RECORD_BYTES, ROUND_MARGIN_MS, SILENT_MS, STRING_BYTES,
 };
 pub use clockwise_settings::limits::{
-    CLIENT_MEMORY_BYTES, CLIENT_MEMORY_LEAST_BYTES, DELAY_MS, SEEDS, SHARDS, SLOW_COMMANDS,
+    CLIENT_MEMORY_BYTES, CLIENT_MEMORY_LEAST_BYTES, DELAY_MS, LOG_BACKLOG_LEAST_BYTES, SEEDS, SHARDS,
+    SLOW_COMMANDS,
 };
 use clockwise_wire::limits::{CONTEXT_TEXT_BYTES, CREDENTIAL_BYTES};
 
@@ -152,6 +153,10 @@ pub const BUS_BACKLOG_BYTES: usize = 32 * 1024 * 1024;
 pub const BUS_START_MS: u64 = 1_500;
 /// How long a command on the scripts or clients of a namespace waits for other servers, in milliseconds.
 pub const SERVER_CALL_MS: u64 = 1_000;
+/// How long the other servers do without one that was told that it is safe to stop, in milliseconds.
+pub const STOP_TURN_MS: u64 = 30_000;
+/// How long a server that wants to stop keeps its place in the queue without asking again, in milliseconds.
+pub const STOP_TICKET_MS: u64 = 5_000;
 /// The pairs of a key and a connection that a server tracks. Each takes about 25 bytes.
 pub const TRACKED_KEYS: usize = 1_000_000;
 /// How long `INFO` in a namespace waits for the owners' count of keys, in milliseconds.
@@ -205,9 +210,13 @@ pub const ROUND_PACE_LEAST: usize = 64;
 pub const ROUND_PACE_MOST: usize = 4_096;
 /// That limit falls if rounds take longer than this on average, in milliseconds.
 pub const ROUND_PACE_MS: u64 = 400;
-/// Large values that the clients of a shard may write at a time, in bytes. As many bytes may wait for the shard's
-/// links.
+/// Large values that the clients of a shard may write at a time, in bytes: so many below a majority, and so many at other levels. A link
+/// for which as many bytes wait is *congested*.
 pub const LARGE_WRITES_BYTES: usize = 1024 * 1024;
+/// How long large values wait in total for congested links that their levels do not need, in milliseconds. ...
+pub const LINK_GRACE_MS: u64 = 100;
+/// ... Each millisecond of that returns after so many without congestion.
+pub const LINK_GRACE_RETURN: u64 = 5;
 /// After a large value was written, the next one waits for this multiple of the write's duration, if small requests
 /// were served meanwhile: small requests have priority on disks and links, ...
 pub const LARGE_REST: u64 = 3;
@@ -245,10 +254,6 @@ pub const PEER_SPARE_BYTES: usize = 16 * 1024;
 pub const DELAYED_BYTES: usize = 4 * 1024 * 1024;
 /// Requests that wait in a shard's mailbox; more are refused as overload.
 pub const MAILBOX_REQUESTS: usize = OPERATIONS;
-/// Bytes that wait for the commit log, above which writers are slowed down.
-pub const LOG_SLOW_BYTES: usize = 32 * 1024 * 1024;
-/// Bytes that wait for the commit log, above which no write is admitted.
-pub const LOG_BACKLOG_BYTES: usize = 64 * 1024 * 1024;
 /// How often the commit log tries again while the disk accepts no writes, in milliseconds.
 pub const LOG_RETRY_MS: u64 = 250;
 /// Longest pause between two reads of a connection that writes, in milliseconds. Such connections pause while flushes,
@@ -424,7 +429,7 @@ pub const STDERR_BYTES: usize = 1024 * 1024;
 
 // One more reply may be rendered at the soft limit. It must not close the connection.
 const _: () = assert!(OUTPUT_HARD_BYTES > OUTPUT_SOFT_BYTES + GATHER_BYTES + RECORD_BYTES);
-const _: () = assert!(SLOW_PEER_MS * 10 < SILENT_MS && LOG_SLOW_BYTES < LOG_BACKLOG_BYTES);
+const _: () = assert!(SLOW_PEER_MS * 10 < SILENT_MS);
 const _: () = assert!(OUTPUT_SOFT_BYTES <= CONNECTION_REPLY_BYTES);
 // The estimates must not slow down ordinary pipelining. And if all replies are as large as a recent one, their memory
 // must stay bounded.
@@ -440,8 +445,11 @@ const _: () = assert!(
     PACE_LEAST < PACE_FIRST && PACE_FIRST < OPERATIONS / 2 / SHARDS && PACE_MS * 10 < DEFAULT_TIMEOUT_MS
 );
 const _: () = assert!(LARGE_BYTES < LINK_NEXT_BYTES);
-const _: () =
-    assert!(LOG_LARGE_BYTES < LOG_SLOW_BYTES && LARGE_PRESSURE < WRITE_PRESSURE && WRITE_PRESSURE < 1_000);
+const _: () = assert!(
+    LOG_LARGE_BYTES < LOG_BACKLOG_LEAST_BYTES / 2
+        && LARGE_PRESSURE < WRITE_PRESSURE
+        && WRITE_PRESSURE < 1_000
+);
 // Two round trips, as strict writes need, must leave time for the work, and a server that is far away must not look silent.
 const _: () = assert!(DELAY_MS * 5 < DEFAULT_TIMEOUT_MS && DELAY_MS * 4 <= SILENT_MS);
 const _: () = assert!(WATCH_TRIES * WATCH_AGAIN_MS + CLOCK_SKEW_MS < ROUND_MARGIN_MS);

@@ -92,6 +92,10 @@ pub enum ConfigCommand {
     Store(Vec<(Bytes, Bytes)>),
     /// `CW.CONFIG UNSET name …`.
     Unset(Vec<Bytes>),
+    /// `CW.CONFIG SET name value … TEMPORARY`: for this server only, which needs no majority.
+    SetTemporary(Vec<(Bytes, Bytes)>),
+    /// `CW.CONFIG UNSET name … TEMPORARY`.
+    UnsetTemporary(Vec<Bytes>),
 }
 
 /// One `CLUSTER` subcommand.
@@ -212,6 +216,8 @@ pub enum AdminCommand {
     Status,
     /// `CW.STATUS HISTORY`.
     History,
+    /// `CW.STATUS SAFE-TO-STOP`.
+    SafeToStop,
     /// `CW.IDENTIFY`.
     Identify,
     /// `CW.POLICY`.

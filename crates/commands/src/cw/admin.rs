@@ -15,10 +15,10 @@ use clockwise_core::{
 use clockwise_wire::{decimal, error::WireError, resp::Args};
 
 pub(crate) static CW_STATUS: CommandSpec = command("cw.status", Group::Cluster, &[Admin, Loading, Stale])
-    .args(-1, "[HISTORY]")
+    .args(-1, "[HISTORY|SAFE-TO-STOP]")
     .docs(
         "0.1.0",
-        "Answers the members and their state as this server sees them, or its recent traffic and events",
+        "Answers the members and their state as this server sees them, its recent traffic and events, or whether it may stop",
     )
     .categories(&[Category::Connection])
     .tips(&[Nondeterministic])
@@ -29,6 +29,9 @@ fn parse_cw_status(args: &Args) -> Result<Command, WireError> {
     match args.get(1) {
         None => Ok(Command::Admin(AdminCommand::Status)),
         Some(word) if is(word, "history") && args.len() == 2 => Ok(Command::Admin(AdminCommand::History)),
+        Some(word) if is(word, "safe-to-stop") && args.len() == 2 => {
+            Ok(Command::Admin(AdminCommand::SafeToStop))
+        }
         Some(_) => Err(wrong_arity("cw.status")),
     }
 }

@@ -2,6 +2,7 @@
 
 mod across_slots;
 mod batch_delete;
+mod copies;
 mod count;
 mod fan_out;
 mod listed_change;

@@ -1,12 +1,13 @@
-//! A read of one key that may hold a collection in pages. The reply comes from the root, else from the proposer, else from all items.
+//! A read of one key that may hold a collection in pages. The reply comes from the root, else from some pages, else from all items.
 
 use crate::{
     ChangeResult, Draft, Fault, KeyRead, PagedChange, SlotDraft,
     collection::Root,
     command::division::Division,
     limits::{ChangeLimits, OPTIONAL_WHOLE_BYTES, SCATTERED_PICKS, SCATTERED_READS},
-    procedures::paged::{LongSearch, ReadCopies, ReadWhole},
-    runner::{Answer, Event, Failure, Impact, Next, Procedure, ReadFor, RunContext},
+    procedures::copies::ReadOnCopies,
+    procedures::paged::{LongSearch, ReadWhole},
+    runner::{Answer, Event, Failure, Next, Procedure, ReadFor, RunContext},
     slot_draft::ChangeScope,
     table::division_of,
 };
@@ -23,20 +24,17 @@ pub(super) struct KeyReading {
     division: Option<Division>,
     /// What a first request of the caller has found.
     found: Option<Entry>,
-    /// The root whose pages are being read.
-    root: Option<Entry>,
     has_searched: bool,
 }
 
 impl KeyReading {
     pub(super) fn new(key: Bytes, read: KeyRead, found: Option<Entry>) -> KeyReading {
-        KeyReading { key, division: division_of(&read.args), read, found, root: None, has_searched: false }
+        KeyReading { key, division: division_of(&read.args), read, found, has_searched: false }
     }
 
     fn on_value(&mut self, value: Option<Entry>, age_ms: u64, cx: &mut RunContext) -> Next {
         let root = value.as_ref().and_then(Root::of);
-        let keeps_root = root.is_some() && !matches!(self.division, Some(Division::ByClient));
-        self.root = if keeps_root { value.clone() } else { None };
+        let found = value.clone().filter(|_| root.is_some());
         let mut slot = SlotDraft::new(&self.key, &NoKeys, Conditions::at(cx.wall_ms));
         slot.scope = ChangeScope::Read;
         let draft = Draft::new(value, cx.wall_ms).with_seed(cx.random()).with_age_ms(age_ms);
@@ -48,10 +46,15 @@ impl KeyReading {
         {
             return self.read_whole();
         }
-        Next::change(
+        let change = PagedChange::Read { seed: cx.random(), args: self.read.args.clone() }.into();
+        // A backup or an export needs a majority.
+        let is_transfer = matches!(self.division, Some(Division::ByClient));
+        ReadOnCopies::start(
             &self.key,
-            PagedChange::Read { seed: cx.random(), args: self.read.args.clone() }.into(),
-            Impact::Unseen,
+            change,
+            found,
+            if is_transfer { ReadFor::Transfer } else { ReadFor::Client },
+            cx,
         )
     }
 
@@ -75,7 +78,7 @@ impl KeyReading {
     }
 
     fn read_whole(&self) -> Next {
-        let whole = ReadWhole::new(self.key.clone(), ReadFor::Derivation);
+        let whole = ReadWhole::new(self.key.clone(), ReadFor::Client);
         Next::run(if self.is_lookup() { whole.only(self.read.args.clone()) } else { whole })
     }
 }
@@ -88,11 +91,7 @@ impl Procedure for KeyReading {
                 None => Next::read(&self.key, ReadFor::Client),
             });
         };
-        let answer = match ending {
-            Ok(answer) => answer,
-            Err(failure) => return ReadCopies::after(failure, &self.key, self.root.take(), ReadFor::Client),
-        };
-        Ok(match answer {
+        Ok(match ending? {
             Answer::Record(record) => {
                 let version = record.plain(cx.wall_ms);
                 let age_ms = version.map_or(0, |version| cx.wall_ms.saturating_sub(version.time.wall_ms()));

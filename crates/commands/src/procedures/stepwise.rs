@@ -66,7 +66,8 @@ impl Stepwise {
         let change = |args| {
             if selection.is_some() { PagedChange::Select { args }.into() } else { Change::Command(args) }
         };
-        (cx.env.reads_in_changes() && args.frame_bytes() <= ONE_READ_BYTES.get())
+        let is_local = !self.steps.writes() && cx.env.is_below_majority(ReadFor::Derivation);
+        (cx.env.reads_in_changes() && !is_local && args.frame_bytes() <= ONE_READ_BYTES.get())
             .then(|| Next::change(key, change(args.clone()), Impact::Unseen))
     }
 

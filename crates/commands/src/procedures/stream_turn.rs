@@ -2,11 +2,12 @@
 //!
 //! The streams of one slot are read in one change. A *peek* goes first where the read must not write yet, or must learn what `$` is.
 
+use super::copies::ReadOnCopies;
 use crate::{
     Change, ChangeResult, Pop,
     compound::stream_read::StreamRead,
     limits::STREAM_REPLY_BYTES,
-    runner::{Answer, Ending, Event, Failure, Impact, Next, Procedure, Query, RunContext},
+    runner::{Answer, Ending, Event, Failure, Impact, Next, Procedure, Query, ReadFor, RunContext},
     stream_form::StreamId,
 };
 use alloc::{
@@ -135,7 +136,7 @@ impl StreamTurn {
 }
 
 impl Procedure for StreamTurn {
-    fn next(&mut self, event: Event, _: &mut RunContext) -> Result<Next, Failure> {
+    fn next(&mut self, event: Event, cx: &mut RunContext) -> Result<Next, Failure> {
         if let Event::Ended(_, ending) = event
             && let Err(failure) = self.take(ending)
         {
@@ -151,6 +152,10 @@ impl Procedure for StreamTurn {
         let mut keys = vec![key.clone()];
         keys.extend(part.iter().map(|at| &self.awaited[*at]).filter(|other| *other != key).cloned());
         Ok(match (self.may_wait, self.writes()) {
+            (true, false) if self.read.group.is_none() => ReadOnCopies::awaiting(keys, change, cx),
+            (false, false) if self.read.group.is_none() => {
+                ReadOnCopies::start(key, change, None, ReadFor::Client, cx)
+            }
             (true, true) => Next::Ask(Query::Await(keys, change, Impact::Write)),
             (true, false) => Next::Ask(Query::Await(keys, change, Impact::Read)),
             (false, true) => Next::change(key, change, Impact::Write),

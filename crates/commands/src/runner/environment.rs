@@ -119,7 +119,7 @@ impl Environment {
         Level { need, ..self.read }
     }
 
-    pub(super) fn level_of(&self, purpose: ReadFor, is_watched: bool) -> Level {
+    pub(crate) fn level_of(&self, purpose: ReadFor, is_watched: bool) -> Level {
         match purpose {
             ReadFor::Copies(copies) => Level { need: Need::Count(copies), strict: true },
             ReadFor::Transfer => Level::MAJORITY,
@@ -128,6 +128,11 @@ impl Environment {
             ReadFor::Derivation => self.majority_level(),
             ReadFor::Client | ReadFor::ClientValue => self.read,
         }
+    }
+
+    /// Whether reads for this purpose may do without a majority of the owners, and so without the proposer.
+    pub(crate) fn is_below_majority(&self, purpose: ReadFor) -> bool {
+        self.level_of(purpose, false).need.is_below_majority(self.replicas)
     }
 
     /// Whether a change, which a majority confirms, may stand for a read of the connection.

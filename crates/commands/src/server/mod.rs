@@ -66,21 +66,38 @@ pub(crate) static CW_CONFIG: CommandSpec = command("cw.config", Group::Server, A
     .complexity("Depends on subcommand.")
     .subcommands(&[
         subcommand("cw.config|set", Group::Server, ADMIN)
-            .args(-4, "name value [name value ...]")
+            .args(-4, "name value [name value ...] [TEMPORARY]")
             .docs("0.1.0", "Stores values for the whole cluster, all or none")
             .complexity("O(N) for N settings")
             .barrier()
-            .parse(|args| Ok(ConfigCommand::Store(pairs(args, "cw.config|set")?).into())),
+            .parse(|args| {
+                Ok(match before_temporary(args).filter(|args| args.len().is_multiple_of(2)) {
+                    Some(args) => ConfigCommand::SetTemporary(pairs(&args, "cw.config|set")?).into(),
+                    None => ConfigCommand::Store(pairs(args, "cw.config|set")?).into(),
+                })
+            }),
         subcommand("cw.config|show", Group::Server, ADMIN)
             .docs("0.1.0", "Answers the values that hold at this server and their sources, as JSON")
             .parse(|_| Ok(ConfigCommand::Show.into())),
         subcommand("cw.config|unset", Group::Server, ADMIN)
-            .args(-3, "name [name ...]")
+            .args(-3, "name [name ...] [TEMPORARY]")
             .docs("0.1.0", "Removes the cluster's values, so that the defaults hold")
             .complexity("O(N) for N settings")
             .barrier()
-            .parse(|args| Ok(ConfigCommand::Unset(bytes_from(args, 2)).into())),
+            .parse(|args| {
+                Ok(match before_temporary(args) {
+                    Some(args) => ConfigCommand::UnsetTemporary(bytes_from(&args, 2)).into(),
+                    None => ConfigCommand::Unset(bytes_from(args, 2)).into(),
+                })
+            }),
     ]);
+
+/// The other words of a subcommand that has arguments and then `TEMPORARY`.
+fn before_temporary(args: &Args) -> Option<Args> {
+    let words = Vec::from_iter(args.iter());
+    let (last, others) = words.split_last()?;
+    (others.len() > 2 && last.eq_ignore_ascii_case(b"temporary")).then(|| Args::from_slices(others))
+}
 
 /// The names and values after the subcommand.
 fn pairs(args: &Args, command: &'static str) -> Result<Vec<(Bytes, Bytes)>, WireError> {

@@ -7,8 +7,10 @@ use crate::{
 use clap::Subcommand;
 use clockwise::settings::standard_name;
 use clockwise_admin::{
+    error::Error,
     members::failures,
-    view::{SettingSource, SettingView},
+    names::listed,
+    view::{SettingSource, SettingView, is_level},
 };
 use clockwise_core::base::ids::MemberNumber;
 use serde_json::{Value, json};
@@ -30,6 +32,8 @@ pub enum ConfigCommand {
         report: ReportFlags,
     },
     /// Set values for all servers, without a restart: all of them, or none
+    ///
+    /// Without a majority, read-level and write-level change temporarily at the servers that answer
     #[command(after_help = "Example: clockwise config set timeout-ms 2s read-level quorum:strict")]
     Set {
         /// Names and values as for `clockwise start`: NAME VALUE, or NAME=VALUE
@@ -79,16 +83,61 @@ fn names_and_values(words: Vec<String>) -> Result<Vec<String>, String> {
     Ok(split)
 }
 
-/// Sends the change, and shows the settings that it names.
+/// Sends the change, and shows the settings that it names. Without a majority, levels change at the members that answer.
 fn change(report: &ReportFlags, verb: &str, words: &[String], names: &[String]) -> CommandResult<()> {
     let mut client = report.server.connect()?.wait_up_to(PATIENCE)?;
-    let command: Vec<&str> =
-        ["CW.CONFIG", verb].into_iter().chain(words.iter().map(String::as_str)).collect();
-    client.call_words(&command)?;
-    let cluster: Vec<SettingView> = client.json(&[b"CW.CONFIG", b"SHOW"])?;
+    let command = Vec::from_iter(["CW.CONFIG", verb].into_iter().chain(words.iter().map(String::as_str)));
+    let are_levels = names.iter().all(|name| is_level(standard_name(name)));
+    let refusal = match client.call_words(&command) {
+        Err(error) if are_levels && error.reply().is_some_and(|it| it.starts_with("TRYAGAIN ")) => {
+            Some(error)
+        }
+        result => result.map(|_| None)?,
+    };
+    let cluster = selected(client.json(&[b"CW.CONFIG", b"SHOW"])?, names);
     // The server may have few connections to spare.
     drop(client);
-    print(report, selected(cluster, names))
+    match refusal {
+        // Only a majority can remove a value of the cluster.
+        Some(refusal) if verb == "UNSET" && cluster.iter().any(|it| it.cluster.is_some()) => {
+            return Err(refusal.into());
+        }
+        Some(refusal) => change_temporarily(report, &command, refusal)?,
+        None => end_temporary_levels(report, &cluster),
+    }
+    print(report, cluster)
+}
+
+/// Sends a change that the cluster has refused to each member.
+fn change_temporarily(report: &ReportFlags, command: &[&str], refusal: Error) -> CommandResult<()> {
+    let command = [command, &["TEMPORARY"]].concat();
+    let answers = report.server.members()?.each(|client| client.call_words(&command));
+    let changed =
+        Vec::from_iter(answers.iter().filter(|(_, it)| it.is_ok()).map(|(member, _)| member.to_string()));
+    if changed.is_empty() {
+        return Err(refusal.into());
+    }
+    out::complain(&format!(
+        "warning: without a majority, the change holds only at {}. A level that is set so lasts until its server restarts, or until \
+         `config set` or `config unset` names it again. Below a majority, reads may miss the writes of other servers",
+        listed(&changed)
+    ));
+    Ok(())
+}
+
+/// A change of the cluster's value ends the temporary ones by itself, but a command that leaves that value as it is does not.
+fn end_temporary_levels(report: &ReportFlags, settings: &[SettingView]) {
+    let levels = Vec::from_iter(settings.iter().map(|it| it.name.as_str()).filter(|name| is_level(name)));
+    // The table that follows names the members at which this fails.
+    if !levels.is_empty()
+        && let Ok(members) = report.server.members()
+    {
+        let command = [&["CW.CONFIG", "UNSET"], &levels[..], &["TEMPORARY"]].concat();
+        members.each(|client| {
+            let has_any = !client.status()?.temporary_levels.is_empty();
+            has_any.then(|| client.call_words(&command)).transpose()
+        });
+    }
 }
 
 fn show(report: &ReportFlags, names: &[String]) -> CommandResult<()> {

@@ -5,24 +5,31 @@
 //! Large values wait early, so that they hardly delay the small requests of other clients. Small values wait only when
 //! they would otherwise be refused. Writes start in the order in which they were queued, one value at a time, so that
 //! every connection gets its turn.
+//!
+//! A large value also waits while a link that its level needs is congested. Other links get a short grace, so that a server that is
+//! nearly as fast as the others keeps up. Beyond that it falls behind, and anti-entropy brings what its link has had no room for.
 
 use super::{
     Driver,
-    in_flight::{ExternalReply, InFlight},
+    in_flight::{ExternalReply, InFlight, Reach},
     store::Store,
 };
 use crate::{
-    limits::{LARGE_BYTES, LARGE_PRESSURE, LARGE_WRITES_BYTES, LOG_LARGE_BYTES, SLOWED_MS, WRITE_PRESSURE},
+    limits::{
+        LARGE_BYTES, LARGE_PRESSURE, LARGE_WRITES_BYTES, LINK_GRACE_MS, LINK_GRACE_RETURN, LOG_LARGE_BYTES,
+        SLOWED_MS, WRITE_PRESSURE,
+    },
     state::Shared,
     state::queues::{ConnectionId, ExternalRequest},
 };
 use clockwise_core::{
     base::ids::MemberNumber,
     limits::OPERATIONS,
-    protocol::request::{Outcome, Rejected},
-    records::slot::Slot,
+    protocol::request::{Need, Op, Outcome, Rejected, Request},
+    records::{key::is_namespaced, slot::Slot},
+    shard::Shard,
 };
-use std::{collections::VecDeque, sync::Arc, sync::atomic::Ordering::Relaxed};
+use std::{collections::VecDeque, sync::Arc};
 
 /// The admission state of a connection's next write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -44,15 +51,81 @@ pub(crate) struct WriteIntent {
     /// The slot of the key, if the value is large.
     slot: Option<Slot>,
     bytes: usize,
+    need: Need,
     /// How long it may wait, in milliseconds.
     max_wait_ms: u64,
 }
 
 impl WriteIntent {
-    /// A write of this many bytes. `deadline_ms`: the deadline that the client has set, if any.
-    pub(crate) fn new(key: &[u8], bytes: usize, deadline_ms: Option<u64>) -> WriteIntent {
+    /// A write of this many bytes. `is_plain`: Paxos does not decide it. `deadline_ms`: the deadline that the client has set, if any.
+    pub(crate) fn new(
+        key: &[u8],
+        bytes: usize,
+        (need, is_plain): (Need, bool),
+        deadline_ms: Option<u64>,
+    ) -> WriteIntent {
         let slot = (bytes >= LARGE_BYTES).then(|| Slot::of(key));
-        WriteIntent { slot, bytes, max_wait_ms: deadline_ms.unwrap_or(SLOWED_MS) }
+        let need = awaited(key, need, is_plain);
+        WriteIntent { slot, bytes, need, max_wait_ms: deadline_ms.unwrap_or(SLOWED_MS) }
+    }
+
+    /// `None`: the request is a read.
+    pub(crate) fn of(request: &Request, deadline_ms: Option<u64>) -> Option<WriteIntent> {
+        let bytes = match &request.op {
+            Op::Set { value, .. }
+            | Op::Rmw { change: value }
+            | Op::Once { change: value, .. }
+            | Op::Await { change: value } => value.len(),
+            Op::Delete { .. } | Op::Sweep { .. } => 0,
+            Op::Get | Op::Explain => return None,
+        };
+        Some(WriteIntent::new(
+            &request.key,
+            bytes,
+            (request.level.need, !request.op.is_decided()),
+            deadline_ms,
+        ))
+    }
+}
+
+/// The answers that a write at a level waits for. Paxos needs a majority at least.
+pub(super) fn awaited(key: &[u8], need: Need, is_plain: bool) -> Need {
+    let is_raised = matches!(need, Need::One | Need::Count(1) | Need::LocalQuorum);
+    if is_raised && (!is_plain || is_namespaced(key)) { Need::Quorum } else { need }
+}
+
+/// What keeps a write from starting.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Obstacle {
+    /// Other writes, the disk, or a link that the write needs.
+    Load,
+    /// Only a congested link that the write does not need.
+    SpareLink,
+}
+
+/// How long writes may still wait for links that they do not need.
+#[derive(Debug, Default)]
+struct Grace {
+    /// The used part, in milliseconds times [`LINK_GRACE_RETURN`].
+    used: u64,
+    /// Whether a write has waited for such a link at `checked_ms`.
+    is_in_use: bool,
+    checked_ms: u64,
+}
+
+impl Grace {
+    fn is_left(&self) -> bool {
+        self.used < LINK_GRACE_MS * LINK_GRACE_RETURN
+    }
+
+    /// Counts the time since the last call. A link that stays congested gets no new grace.
+    fn pass(&mut self, now_ms: u64, has_congested: bool) {
+        let passed_ms = now_ms.saturating_sub(std::mem::replace(&mut self.checked_ms, now_ms));
+        if std::mem::take(&mut self.is_in_use) {
+            self.used += passed_ms.min(LINK_GRACE_MS) * LINK_GRACE_RETURN;
+        } else if !has_congested {
+            self.used = self.used.saturating_sub(passed_ms);
+        }
     }
 }
 
@@ -77,90 +150,101 @@ struct QueuedWrite {
 pub(super) struct Load<'a> {
     pub(super) requests: &'a InFlight,
     pub(super) store: &'a Store,
+    pub(super) core: Option<&'a Shard>,
     pub(super) now_ms: u64,
 }
 
-/// The writes that wait, in order. Small ones never wait behind large ones.
+/// The writes that wait, in order. Small ones never wait behind large ones, nor large ones behind those of another [`Reach`].
 pub(crate) struct AdmissionControl {
     id: u16,
     shared: Arc<Shared>,
-    large: VecDeque<QueuedWrite>,
-    small: VecDeque<QueuedWrite>,
-    /// Bytes of large frames that wait for the slowest peer, as last measured.
-    link_backlog: usize,
+    /// That of small writes, then those of large ones by their reach.
+    queues: [VecDeque<QueuedWrite>; 3],
+    /// The live peers to which this shard has a congested link, as last published.
+    congested: Vec<MemberNumber>,
+    grace: Grace,
 }
 
 impl AdmissionControl {
     pub(super) fn new(id: u16, shared: Arc<Shared>) -> AdmissionControl {
-        AdmissionControl { id, shared, large: VecDeque::new(), small: VecDeque::new(), link_backlog: 0 }
+        AdmissionControl {
+            id,
+            shared,
+            queues: Default::default(),
+            congested: Vec::new(),
+            grace: Grace::default(),
+        }
     }
 
     /// Whether any write is waiting.
     pub(super) fn has_waiters(&self) -> bool {
-        !self.small.is_empty() || !self.large.is_empty()
+        self.queues.iter().any(|queue| !queue.is_empty())
     }
 
-    fn queue(&mut self, write: WriteIntent) -> &mut VecDeque<QueuedWrite> {
-        if write.slot.is_some() { &mut self.large } else { &mut self.small }
+    fn queue(&mut self, write: WriteIntent, load: Load<'_>) -> &mut VecDeque<QueuedWrite> {
+        &mut self.queues[write.slot.map_or(0, |_| 1 + Reach::of(write.need, load.core) as usize)]
     }
 
     /// Whether a write of this many bytes may skip [`Driver::admit`]: it is small, no small write is queued, and no shard is overloaded.
     #[inline]
     pub(crate) fn admits_small_write(&self, bytes: usize) -> bool {
-        bytes < LARGE_BYTES && self.small.is_empty() && !self.shared.crowding.is_full()
+        bytes < LARGE_BYTES && self.queues[0].is_empty() && !self.shared.crowding.is_full()
     }
 
     /// Whether a write may start without queueing.
     pub(super) fn admits(&mut self, write: WriteIntent, load: Load<'_>) -> bool {
-        self.queue(write).is_empty() && self.fits(write, 0, load)
+        self.queue(write, load).is_empty() && self.obstacle(write, 0, load).is_none()
     }
 
     /// Puts a write at the end of its queue.
-    pub(super) fn enqueue(&mut self, waiter: Waiter, write: WriteIntent, since_ms: u64) {
-        self.queue(write).push_back(QueuedWrite { waiter, write, since_ms });
+    pub(super) fn enqueue(&mut self, waiter: Waiter, write: WriteIntent, load: Load<'_>) {
+        self.queue(write, load).push_back(QueuedWrite { waiter, write, since_ms: load.now_ms });
         self.shared.metrics.shards[usize::from(self.id)].slowed_writes.one();
     }
 
-    /// Whether a write may start now, given the writes in flight and the bytes just `promised` to other writes.
-    fn fits(&self, write: WriteIntent, promised: usize, load: Load<'_>) -> bool {
-        let Some(slot) = write.slot else { return !self.shared.crowding.is_full() };
-        let owner = slot.cell() % self.shared.shards;
-        let backlog = match owner == self.id {
-            true => self.link_backlog,
-            false => self.shared.crowding.behind[usize::from(owner)].load(Relaxed),
+    /// Why a write may not start now, given the writes in flight and the bytes just `promised` to other writes.
+    fn obstacle(&self, write: WriteIntent, promised: usize, load: Load<'_>) -> Option<Obstacle> {
+        let crowding = &self.shared.crowding;
+        let Some(slot) = write.slot.filter(|_| !crowding.is_full()) else {
+            return crowding.is_full().then_some(Obstacle::Load);
         };
-        let in_flight = load.requests.large_bytes() + promised;
+        let large = load.requests.large_values(Reach::of(write.need, load.core));
+        let in_flight = large.bytes + promised;
         let disk_keeps_up =
             self.shared.log.backlog_bytes() < LOG_LARGE_BYTES && load.store.pressure() < LARGE_PRESSURE;
         let most = if disk_keeps_up { LARGE_WRITES_BYTES } else { 0 };
-        !load.requests.delays_large_values(load.now_ms)
-            && backlog < LARGE_WRITES_BYTES
-            && (in_flight == 0 || in_flight + write.bytes <= most)
-            && !self.shared.crowding.is_full()
+        if load.now_ms < large.from_ms || in_flight > 0 && in_flight + write.bytes > most {
+            return Some(Obstacle::Load);
+        }
+        match &crowding.congested(slot.cell() % self.shared.shards)[..] {
+            [] => None,
+            peers if load.core?.needs_any(peers, slot, write.need) => Some(Obstacle::Load),
+            _ => self.grace.is_left().then_some(Obstacle::SpareLink),
+        }
     }
 
     /// Publishes this shard's load to the other shards, and takes out the writes that may start or must be refused.
     fn decide(&mut self, all: bool, is_stopping: bool, load: Load<'_>) -> Vec<(Waiter, Admission)> {
         let full = load.store.pressure() >= WRITE_PRESSURE;
         self.shared.crowding.set_full(self.id, full);
-        let published = &self.shared.crowding.behind[usize::from(self.id)];
-        if published.load(Relaxed) != self.link_backlog {
-            published.store(self.link_backlog, Relaxed);
-        }
+        self.grace.pass(load.now_ms, self.shared.crowding.has_congested());
         if !self.has_waiters() {
             return Vec::new();
         }
         // Sentinel clients get no error for a stop. Their writes keep waiting while the server drains.
         let refuses_all = is_stopping && self.shared.settings.sentinel_socket.is_none();
         let mut decided = Vec::new();
-        for mut queue in [std::mem::take(&mut self.small), std::mem::take(&mut self.large)] {
+        for index in 0..self.queues.len() {
+            let mut queue = std::mem::take(&mut self.queues[index]);
             let (mut promised, mut at) = (0, 0);
             while let Some(&QueuedWrite { write, since_ms, ref waiter }) = queue.get(at) {
                 let has_gone = matches!(waiter, Waiter::External(external) if external.reply.is_closed());
                 let waited_ms = load.now_ms.saturating_sub(since_ms);
+                let obstacle = self.obstacle(write, promised, load);
+                self.grace.is_in_use |= obstacle == Some(Obstacle::SpareLink);
                 let admission = match () {
                     () if has_gone => Admission::Expired,
-                    () if self.fits(write, promised, load) => Admission::Granted(waited_ms),
+                    () if obstacle.is_none() => Admission::Granted(waited_ms),
                     () if waited_ms >= write.max_wait_ms || refuses_all => Admission::Expired,
                     () if !all => break,
                     () => {
@@ -171,8 +255,8 @@ impl AdmissionControl {
                 promised += if has_gone { 0 } else { write.bytes };
                 decided.extend(queue.remove(at).map(|queued| (queued.waiter, admission)));
             }
-            if let Some(write) = queue.front().map(|first| first.write) {
-                *self.queue(write) = queue;
+            if !queue.is_empty() {
+                self.queues[index] = queue;
             }
         }
         decided
@@ -188,11 +272,16 @@ impl Driver {
         state: &mut Admission,
         write: WriteIntent,
     ) -> Admission {
-        let load = Load { requests: &self.in_flight, store: &self.store, now_ms: self.reading.now.mono_ms };
+        let load = Load {
+            requests: &self.in_flight,
+            store: &self.store,
+            core: self.core.as_ref(),
+            now_ms: self.reading.now.mono_ms,
+        };
         match *state {
             Admission::None if self.admission.admits(write, load) => Admission::Granted(0),
             Admission::None => {
-                self.admission.enqueue(Waiter::Connection(connection), write, load.now_ms);
+                self.admission.enqueue(Waiter::Connection(connection), write, load);
                 *state = Admission::Queued;
                 Admission::Queued
             }
@@ -201,12 +290,14 @@ impl Driver {
         }
     }
 
-    /// Notes the bytes of large frames that wait for the slowest peer. `measure` gets a predicate that selects the
-    /// peers that answer in time. If a single server is slow, the others serve writes without it.
-    pub(crate) fn note_link_backlog(&mut self, measure: impl FnOnce(&dyn Fn(MemberNumber) -> bool) -> usize) {
-        let Some(core) = &self.core else { return };
-        let now = self.reading.now;
-        self.admission.link_backlog = measure(&|peer| core.is_live(peer) && !core.is_left_behind(peer, now));
+    /// Notes the peers to which this shard has a congested link, and tells the other shards.
+    #[inline]
+    pub(crate) fn note_congested(&mut self, mut peers: Vec<MemberNumber>) {
+        peers.retain(|peer| self.core.as_ref().is_some_and(|core| core.is_live(*peer)));
+        if peers != self.admission.congested {
+            self.shared.crowding.set_congested(self.id, &peers);
+            self.admission.congested = peers;
+        }
     }
 
     /// Admits the queued writes that fit now. `all`: also checks the writes behind a write that must keep waiting, and
@@ -217,7 +308,7 @@ impl Driver {
             // Half of the coordinators' capacity is reserved for requests that other servers forward.
             self.in_flight.adapt(OPERATIONS / 2 / usize::from(self.shared.shards), now_ms);
         }
-        let load = Load { requests: &self.in_flight, store: &self.store, now_ms };
+        let load = Load { requests: &self.in_flight, store: &self.store, core: self.core.as_ref(), now_ms };
         let mut connections = Vec::new();
         for (waiter, admission) in self.admission.decide(all, self.stopping, load) {
             match (waiter, admission) {
@@ -233,5 +324,31 @@ impl Driver {
             }
         }
         connections
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The milliseconds of a period for which a write that always waits is held, if links are congested for so many of each 10.
+    fn held_ms(grace: &mut Grace, period: std::ops::Range<u64>, congested_ms: u64) -> usize {
+        let is_held = |now_ms: &u64| {
+            let is_congested = now_ms % 10 < congested_ms;
+            grace.pass(*now_ms, is_congested);
+            grace.is_in_use = is_congested && grace.is_left();
+            grace.is_in_use
+        };
+        period.filter(is_held).count()
+    }
+
+    #[test]
+    fn a_link_that_no_write_needs_costs_a_small_share_of_the_time() {
+        let mut grace = Grace::default();
+        assert_eq!(held_ms(&mut grace, 0..10_000, 1), 1_000, "a server that nearly keeps up is awaited");
+        assert!(held_ms(&mut grace, 10_000..20_000, 5) <= 1_200);
+        assert!(held_ms(&mut grace, 20_000..30_000, 10) <= 1, "one that stays behind is not");
+        held_ms(&mut grace, 30_000..31_000, 0);
+        assert_eq!(held_ms(&mut grace, 31_000..40_000, 10) as u64, LINK_GRACE_MS);
     }
 }

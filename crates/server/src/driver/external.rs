@@ -14,20 +14,19 @@ use clockwise_core::protocol::request::{Detail, Op, Outcome};
 impl Driver {
     /// Starts a request, or queues it for admission.
     pub(crate) fn on_external(&mut self, external: ExternalRequest) {
-        let bytes = match &external.request.op {
-            Op::Set { value, .. }
-            | Op::Rmw { change: value }
-            | Op::Once { change: value, .. }
-            | Op::Await { change: value } => value.len(),
-            Op::Delete { .. } | Op::Sweep { .. } => 0,
-            Op::Get | Op::Explain => return self.start_external(external, 0),
+        let Some(write) = WriteIntent::of(&external.request, external.deadline_ms) else {
+            return self.start_external(external, 0);
         };
-        let write = WriteIntent::new(&external.request.key, bytes, external.deadline_ms);
-        let load = Load { requests: &self.in_flight, store: &self.store, now_ms: self.reading.now.mono_ms };
+        let load = Load {
+            requests: &self.in_flight,
+            store: &self.store,
+            core: self.core.as_ref(),
+            now_ms: self.reading.now.mono_ms,
+        };
         if self.admission.admits(write, load) {
             self.start_external(external, 0);
         } else {
-            self.admission.enqueue(Waiter::External(Box::new(external)), write, load.now_ms);
+            self.admission.enqueue(Waiter::External(Box::new(external)), write, load);
         }
     }
 

@@ -12,7 +12,7 @@ use crate::{
 };
 use clockwise_commands::Metric;
 use clockwise_core::{
-    protocol::request::{AttemptKind, Op, Outcome, Ticket},
+    protocol::request::{AttemptKind, Need, Op, Outcome, Ticket},
     shard::Shard,
 };
 use tokio::sync::oneshot;
@@ -80,11 +80,39 @@ impl ExternalReply {
     }
 }
 
+/// Whom a write waits for. Large values of each reach have limits of their own, so that a narrow link holds up only those that need it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Reach {
+    BelowMajority,
+    Majority,
+}
+
+impl Reach {
+    pub(super) fn of(need: Need, core: Option<&Shard>) -> Reach {
+        match core.is_some_and(|core| need.is_below_majority(core.layout().replicas())) {
+            true => Reach::BelowMajority,
+            false => Reach::Majority,
+        }
+    }
+}
+
+/// The large values of one [`Reach`].
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct LargeValues {
+    /// The bytes that are being written.
+    pub(super) bytes: usize,
+    /// None starts before this time, in monotonic milliseconds.
+    pub(super) from_ms: u64,
+}
+
+/// The reach and the length of a large value.
+pub(super) type LargeValue = (Reach, u32);
+
 /// A request without an outcome.
 #[derive(Debug)]
 struct OpenRequest {
     requester: Requester,
-    large_bytes: usize,
+    large: Option<LargeValue>,
     /// When the request started, in monotonic milliseconds.
     since_ms: u64,
 }
@@ -92,10 +120,8 @@ struct OpenRequest {
 pub(crate) struct InFlight {
     /// By ticket.
     open: Arena<u64, OpenRequest>,
-    /// Bytes of large values that are being written.
-    large_bytes: usize,
-    /// No large value starts before this time, in monotonic milliseconds.
-    large_from_ms: u64,
+    /// By reach.
+    large: [LargeValues; 2],
     /// When the last small request ended.
     small_ms: u64,
     pace: Pace,
@@ -104,8 +130,8 @@ pub(crate) struct InFlight {
 
 impl InFlight {
     pub(super) fn new() -> InFlight {
-        let (pace, rounds) = Default::default();
-        InFlight { open: Arena::new(), large_bytes: 0, large_from_ms: 0, small_ms: 0, pace, rounds }
+        let (large, pace, rounds) = Default::default();
+        InFlight { open: Arena::new(), large, small_ms: 0, pace, rounds }
     }
 
     #[inline]
@@ -114,9 +140,11 @@ impl InFlight {
     }
 
     #[inline]
-    pub(super) fn open(&mut self, requester: Requester, large_bytes: usize, since_ms: u64) -> Ticket {
-        self.large_bytes += large_bytes;
-        Ticket(self.open.insert(OpenRequest { requester, large_bytes, since_ms }))
+    pub(super) fn open(&mut self, requester: Requester, large: Option<LargeValue>, since_ms: u64) -> Ticket {
+        if let Some((reach, bytes)) = large {
+            self.large[reach as usize].bytes += bytes as usize;
+        }
+        Ticket(self.open.insert(OpenRequest { requester, large, since_ms }))
     }
 
     /// Forgets a small request that has not started.
@@ -132,10 +160,9 @@ impl InFlight {
         now_ms: u64,
         core: Option<&mut Shard>,
     ) -> Option<Requester> {
-        let OpenRequest { requester, large_bytes, since_ms } = self.open.remove(ticket.0 & !Ticket::FLAGS)?;
-        self.large_bytes -= large_bytes;
+        let OpenRequest { requester, large, since_ms } = self.open.remove(ticket.0 & !Ticket::FLAGS)?;
         let took_ms = now_ms.saturating_sub(since_ms);
-        self.ended(large_bytes > 0, took_ms, now_ms);
+        self.ended(large, took_ms, now_ms);
         if matches!(requester, Requester::Client(_)) {
             self.pace.ended(took_ms);
         }
@@ -148,17 +175,19 @@ impl InFlight {
     /// Counts a read that was answered without a ticket.
     #[inline(always)]
     pub(super) fn note_instant_read(&mut self, now_ms: u64) {
-        self.ended(false, 0, now_ms);
+        self.ended(None, 0, now_ms);
         self.pace.ended(0);
     }
 
     /// Notes that a request has ended. After a large value was written, the next large value is delayed if small
     /// requests are being served.
-    fn ended(&mut self, large: bool, took_ms: u64, now_ms: u64) {
-        if !large {
-            self.small_ms = now_ms;
-        } else if self.small_ms + took_ms + LARGE_REST_MS > now_ms {
-            self.large_from_ms = now_ms + (took_ms * LARGE_REST).min(LARGE_REST_MS);
+    #[inline]
+    fn ended(&mut self, large: Option<LargeValue>, took_ms: u64, now_ms: u64) {
+        let Some((reach, bytes)) = large else { return self.small_ms = now_ms };
+        let values = &mut self.large[reach as usize];
+        values.bytes -= bytes as usize;
+        if self.small_ms + took_ms + LARGE_REST_MS > now_ms {
+            values.from_ms = now_ms + (took_ms * LARGE_REST).min(LARGE_REST_MS);
         }
     }
 
@@ -173,12 +202,12 @@ impl InFlight {
         &mut self.rounds
     }
 
-    pub(crate) fn large_bytes(&self) -> usize {
-        self.large_bytes
+    pub(crate) fn has_large_values(&self) -> bool {
+        self.large.iter().any(|values| values.bytes > 0)
     }
 
-    pub(super) fn delays_large_values(&self, now_ms: u64) -> bool {
-        now_ms < self.large_from_ms
+    pub(super) fn large_values(&self, reach: Reach) -> LargeValues {
+        self.large[reach as usize]
     }
 
     /// Adapts the limits on requests and on rounds to how long they have taken.
@@ -195,14 +224,24 @@ mod tests {
     #[test]
     fn large_writes_pause_only_while_small_requests_are_served() {
         let mut requests = InFlight::new();
-        requests.ended(true, 20, 1_000);
-        assert_eq!(requests.large_from_ms, 0, "there are no small requests");
-        requests.ended(false, 1, 1_010);
-        requests.ended(true, 20, 1_030);
-        assert_eq!(requests.large_from_ms, 1_030 + 20 * LARGE_REST);
-        requests.ended(true, 900, 1_950);
-        assert_eq!(requests.large_from_ms, 1_950 + LARGE_REST_MS, "never longer");
-        requests.ended(true, 20, 2_500);
-        assert_eq!(requests.large_from_ms, 1_950 + LARGE_REST_MS, "there are no small requests any more");
+        let write = |requests: &mut InFlight, took_ms, now_ms| {
+            let ticket = requests.open(Requester::Policy, Some((Reach::Majority, 9)), now_ms - took_ms);
+            requests.close(ticket, now_ms, None);
+            requests.large_values(Reach::Majority).from_ms
+        };
+        assert_eq!(write(&mut requests, 20, 1_000), 0, "there are no small requests");
+        requests.ended(None, 1, 1_010);
+        assert_eq!(write(&mut requests, 20, 1_030), 1_030 + 20 * LARGE_REST);
+        assert_eq!(write(&mut requests, 900, 1_950), 1_950 + LARGE_REST_MS, "never longer");
+        assert_eq!(
+            write(&mut requests, 20, 2_500),
+            1_950 + LARGE_REST_MS,
+            "there are no small requests any more"
+        );
+        assert_eq!(
+            requests.large_values(Reach::BelowMajority).from_ms,
+            0,
+            "local writes do not pause for it"
+        );
     }
 }

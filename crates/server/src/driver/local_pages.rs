@@ -1,4 +1,4 @@
-//! This shard's own copies of pages, for a read that has got its root from a quorum.
+//! This shard's own copies of pages, for a read that has got its root at its level.
 
 use super::{Driver, store::Store};
 use bytes::Bytes;
@@ -26,7 +26,7 @@ impl<'a> LocalPages<'a> {
     }
 
     fn find(&self, key: &[u8]) -> Option<Entry> {
-        // After one miss the read goes to the proposer anyway.
+        // After one miss the read goes on in a runner anyway.
         let left_bytes = Some(self.left_bytes.take()).filter(|bytes| *bytes > 0)?;
         let (record, _) = self.store.borrow_mut().get_from_memory(self.slot, key)?;
         let view = Record::glance(&record)?;

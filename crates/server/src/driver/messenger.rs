@@ -1,5 +1,5 @@
 //! What a server sends to its peers apart from replication: messages of other threads and of clients, and calls. A call asks all
-//! live servers about scripts or clients.
+//! live servers about scripts, clients or stops.
 
 use super::{Driver, flush_signal::FlushSignal, store::Store};
 use crate::{
@@ -9,6 +9,7 @@ use crate::{
         pubsub::{CALL, REPLY, with_namespace},
         server_call::{ServerCall, put_pair},
     },
+    state::cluster::stop_turn::{StopIntent, StopTicket},
     state::queues::{ClientListQuery, ListReceiver, Purpose, ShardMessage},
 };
 use bytes::Bytes;
@@ -22,7 +23,11 @@ use clockwise_core::{
 };
 use clockwise_wire::limits::PUBSUB_MESSAGE_BYTES;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
-use tokio::{sync::mpsc, task::spawn_local, time::timeout};
+use tokio::{
+    sync::{mpsc, oneshot},
+    task::spawn_local,
+    time::timeout,
+};
 
 /// The calls of a shard that lack replies, by number. A connection has at most one.
 #[derive(Default)]
@@ -141,6 +146,13 @@ impl Messenger<'_> {
         gather(receiver, count)
     }
 
+    /// Asks the other servers whether this one can count on them while it stops.
+    pub(crate) fn ask_who_stops(&mut self, since_ms: u64, replies: oneshot::Sender<Vec<Reader>>) {
+        let call = self.call_servers(None, &ServerCall::WhoStops(since_ms));
+        // The asker may have left.
+        spawn_local(async move { replies.send(call.await).ok() });
+    }
+
     /// Returns the number of receivers. A call with the number 0 gets no reply.
     pub(super) fn send_call(
         &mut self,
@@ -191,6 +203,14 @@ impl Messenger<'_> {
                 namespace.into_iter().for_each(|it| admin.namespace_clients.reset(it))
             }
             ServerCall::LastFlush(at_ms) => admin.scripts.on_last_flush(namespace, at_ms),
+            ServerCall::WhoStops(since_ms) => {
+                let Some(me) = self.shared.own_number() else { return };
+                let intent = match self.shared.lifecycle.stopping() {
+                    true => StopIntent::MayStop,
+                    false => self.shared.stop_turn.lock().answer(StopTicket { since_ms, member: from }, now),
+                };
+                [me.0.into(), intent as u64].into_iter().for_each(|number| put_u64(&mut reply, number));
+            }
             ServerCall::Clients(purpose) => {
                 let (shared, shard) = (Arc::clone(self.shared), usize::from(self.id));
                 spawn_local(async move {

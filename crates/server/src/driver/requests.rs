@@ -1,6 +1,10 @@
 //! Sends requests to the shards that own their keys, and delivers their outcomes.
 
-use super::{Driver, ReplySize, RequestPart, Requester};
+use super::{
+    Driver, ReplySize, RequestPart, Requester,
+    admission::awaited,
+    in_flight::{LargeValue, Reach},
+};
 use crate::{
     limits::LARGE_BYTES,
     state::cluster::policy::PolicyEvent,
@@ -36,15 +40,18 @@ impl Driver {
         request: Request,
     ) -> ReplySize {
         let is_overloaded = self.in_flight.len() >= OPERATIONS;
-        let large_bytes = match &request.op {
-            Op::Set { value, .. } if value.len() >= LARGE_BYTES => value.len(),
+        let large = match &request.op {
+            Op::Set { value, .. } if value.len() >= LARGE_BYTES => {
+                let need = awaited(&request.key, request.level.need, !request.op.is_decided());
+                Some((Reach::of(need, self.core()), value.len() as u32))
+            }
             // Admission lets a shard have one such change in flight, which bounds their memory.
             Op::Rmw { change } | Op::Once { change, .. }
                 if change.len() > clockwise_core::limits::SMALL_CHANGE_BYTES =>
             {
-                change.len()
+                Some((Reach::Majority, change.len() as u32))
             }
-            _ => 0,
+            _ => None,
         };
         // A client's command that has begun may finish during a shutdown: `Handler::submit` decides that.
         let is_too_late = self.stopping
@@ -58,7 +65,7 @@ impl Driver {
             Requester::Probe(_) => AttemptKind::First,
             _ => AttemptKind::Only,
         };
-        let mut ticket = self.open_ticket(requester, large_bytes).with_attempt(attempt);
+        let mut ticket = self.open_ticket(requester, large).with_attempt(attempt);
         if request.timeout_ms != self.shared.run_time.requests().timeout_ms {
             ticket.0 |= Ticket::FIXED_DEADLINE;
         }
@@ -154,7 +161,7 @@ impl Driver {
         if self.stopping || self.owner_of(gets.slot) != self.id || self.in_flight.len() >= OPERATIONS {
             return None;
         }
-        let (ticket, now) = (self.open_ticket(Requester::Client(part), 0), self.reading.now);
+        let (ticket, now) = (self.open_ticket(Requester::Client(part), None), self.reading.now);
         let found = self
             .core
             .as_mut()
@@ -167,14 +174,14 @@ impl Driver {
 
     /// Rejects a request that has not started.
     pub(crate) fn reject(&mut self, requester: Requester, why: Rejected) {
-        let ticket = self.open_ticket(requester, 0);
+        let ticket = self.open_ticket(requester, None);
         self.outbox.replies.push((ticket, Outcome::Rejected(why)));
     }
 
     #[inline]
-    fn open_ticket(&mut self, requester: Requester, large_bytes: usize) -> Ticket {
+    fn open_ticket(&mut self, requester: Requester, large: Option<LargeValue>) -> Ticket {
         self.flush.schedule();
-        self.in_flight.open(requester, large_bytes, self.reading.now.mono_ms)
+        self.in_flight.open(requester, large, self.reading.now.mono_ms)
     }
 
     /// Queues another shard's outcome for a request of this shard.
@@ -242,7 +249,7 @@ impl Driver {
     pub(crate) fn submit_list(&mut self, requester: Requester, request: ListRequest) {
         // The connection decides whether a client's listing goes on during a shutdown.
         let is_too_late = self.stopping && !matches!(requester, Requester::Client(_) | Requester::Shard(..));
-        let ticket = self.open_ticket(requester, 0);
+        let ticket = self.open_ticket(requester, None);
         let owner = self.owner_of(request.from.slot);
         match &mut self.core {
             Some(core) if owner == self.id && !is_too_late => {
@@ -259,7 +266,7 @@ impl Driver {
 
     /// Passes a question about a snapshot to the shard that owns the cell.
     pub(crate) fn submit_snapshot(&mut self, requester: Requester, query: Box<SnapshotQuery>) {
-        let (ticket, owner) = (self.open_ticket(requester, 0), self.owner_of(query.cell));
+        let (ticket, owner) = (self.open_ticket(requester, None), self.owner_of(query.cell));
         let core = if self.stopping { None } else { self.core.as_mut() };
         match core {
             Some(core) if owner == self.id => {
@@ -282,7 +289,7 @@ impl Driver {
         targets: &Arc<CountTargets>,
         expiring: bool,
     ) {
-        let ticket = self.open_ticket(requester, 0);
+        let ticket = self.open_ticket(requester, None);
         let owner = cell % self.shared.shards;
         match &mut self.core {
             None => self.outbox.replies.push((ticket, Outcome::Rejected(Rejected::NotReady))),

@@ -1,12 +1,12 @@
 //! Passes the run-time settings to `core` and to the storage engine.
 
 use super::Driver;
-use crate::settings::{Eviction, RunTimeValues};
+use crate::settings::RunTimeValues;
 use clockwise_core::local::hints::HintBudget;
 
 /// The budget for hints for all servers together, as a multiple of the budget for one.
 const HINT_TARGETS: u64 = 4;
-/// With eviction, hints take at most this part of the disk. They cannot be evicted, and would displace the keys.
+/// Hints take at most this part of the disk. Otherwise an absent server would fill the disks of the others.
 const HINT_DISK_PART: u64 = 10;
 
 /// One shard's share of `hints` and of `dc-copy-limit`. `disk_bytes`: the size of the disk.
@@ -15,8 +15,7 @@ pub(super) fn shard_limits(
     shards: u16,
     disk_bytes: u64,
 ) -> (HintBudget, Option<u64>) {
-    let most_bytes = if values.eviction == Eviction::None { u64::MAX } else { disk_bytes / HINT_DISK_PART };
-    let share = |bytes: u64| bytes.min(most_bytes) / u64::from(shards);
+    let share = |bytes: u64| bytes.min(disk_bytes / HINT_DISK_PART) / u64::from(shards);
     let hints = HintBudget {
         target_bytes: share(values.hint_bytes),
         total_bytes: share(values.hint_bytes.saturating_mul(HINT_TARGETS)),

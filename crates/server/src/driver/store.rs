@@ -295,6 +295,11 @@ impl Storage for Store {
         self.engine.start_filter(slot, filter);
     }
 
+    fn erase_replaced(&mut self, slot: Slot) {
+        self.touched = true;
+        self.engine.erase_replaced(slot);
+    }
+
     fn is_filtering(&self, slot: Slot) -> bool {
         self.engine.is_filtering(slot)
     }
@@ -378,14 +383,14 @@ impl Storage for Store {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{limits::LOG_SLOW_BYTES, state::queues::LogMessage};
+    use crate::{settings::limits::LOG_BACKLOG_BYTES, state::queues::LogMessage};
     use clockwise_store::{Options, SimDisk};
 
     #[test]
     fn a_lagging_log_causes_backpressure_long_before_refusals() {
         let options = Options { reserve_bytes: 0, reserve_percent: 0, ..Options::default() };
         let opened = clockwise_store::open(Arc::new(SimDisk::new(1)), options).unwrap();
-        let log = Arc::new(LogQueue::default());
+        let log = Arc::new(LogQueue::new(LOG_BACKLOG_BYTES));
         let mut store = Store::new(opened.engines.into_iter().next().unwrap(), Arc::clone(&log));
         let (slot, record) = (Slot::new(0).unwrap(), vec![7; 64 << 10]);
         let mut last = 0;
@@ -395,7 +400,7 @@ mod tests {
             log.post(LogMessage::Batch(store.engine.take_batch().unwrap()));
             let pressure = store.pressure();
             assert!((last..=last + 3).contains(&pressure), "{last} then {pressure}");
-            assert_eq!(pressure > 0, log.backlog_bytes() > LOG_SLOW_BYTES + LOG_SLOW_BYTES / 1_000);
+            assert_eq!(pressure > 0, log.backlog_bytes() > LOG_BACKLOG_BYTES / 2 + LOG_BACKLOG_BYTES / 2_000);
             last = pressure;
         }
         assert_eq!((store.admits(), store.engine.admits()), (Err(Refusal::Backlog), Ok(())));
@@ -407,7 +412,10 @@ mod tests {
     #[test]
     fn decided_writes_wait_for_other_work_or_for_many_of_their_kind() {
         let opened = clockwise_store::open(Arc::new(SimDisk::new(1)), Options::default()).unwrap();
-        let mut store = Store::new(opened.engines.into_iter().next().unwrap(), Arc::default());
+        let mut store = Store::new(
+            opened.engines.into_iter().next().unwrap(),
+            Arc::new(LogQueue::new(LOG_BACKLOG_BYTES)),
+        );
         let record = vec![7; DEFERRED_BYTES];
         let put = [Mutation::Put { key: b"key", record: &record, live: 0, sums: &[] }];
         store.take_touched();

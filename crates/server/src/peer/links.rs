@@ -11,6 +11,7 @@ use super::{
 };
 use crate::{
     driver::DriverRef,
+    limits::LARGE_WRITES_BYTES,
     system::transport::{Output, WriteResult},
 };
 use clockwise_core::{
@@ -315,15 +316,16 @@ impl Links {
         }
     }
 
-    /// The bytes of large frames on the link where most are waiting, among the peers for which `counts` is true.
-    pub(crate) fn large_bytes(&mut self, counts: impl Fn(MemberNumber) -> bool) -> usize {
+    /// The peers with a link that is congested with large frames.
+    #[inline]
+    pub(crate) fn congested(&mut self) -> Vec<MemberNumber> {
         self.may_have_large =
             self.may_have_large && self.connected().any(|(_, _, link)| link.large.bytes() > 0);
         if !self.may_have_large {
-            return 0;
+            return Vec::new();
         }
-        let behind = self.connected().filter(|(peer, _, link)| link.large.bytes() > 0 && counts(*peer));
-        behind.map(|(_, _, link)| link.large.bytes()).max().unwrap_or(0)
+        let congested = self.connected().filter(|(_, _, link)| link.large.bytes() >= LARGE_WRITES_BYTES);
+        congested.map(|(peer, ..)| peer).collect()
     }
 
     /// Whether all needed links to a member are connected.

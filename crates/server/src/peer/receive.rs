@@ -9,7 +9,7 @@ use super::{
 use crate::{
     access::secrets::Authentication,
     driver::Driver,
-    limits::{PEER_READ_BYTES, PEER_SPARE_BYTES, PREFETCH_KEYS, SLOW_PEER_MS},
+    limits::{LARGE_BYTES, PEER_READ_BYTES, PEER_SPARE_BYTES, PREFETCH_KEYS, SLOW_PEER_MS},
     state::queues::{Crossed, Handover, wait_for_gates},
     system::transport::{Output, Transport},
 };
@@ -121,6 +121,10 @@ async fn read_messages(
                 handle_all(&mut driver, shard, link, &mut frames, input, &mut parsed, &mut crossed)
             {
                 return error.to_string();
+            }
+            // On a narrow link a long frame takes longer than a peer may be silent.
+            if read > 0 && input.len() >= LARGE_BYTES {
+                driver.on_fragment(link.peer);
             }
         }
         wait_for_gates(&shared.gates, crossed).await;

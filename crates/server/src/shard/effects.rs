@@ -71,7 +71,7 @@ async fn write_when_possible(shard: Rc<ShardThread>, writer: Writer) {
         output.blocked = false;
         let result = if writable.is_ok() { step.write(writer) } else { WriteResult::Broken };
         let EventLoop { driver, links, .. } = &mut step;
-        driver.note_link_backlog(|counts| links.large_bytes(counts));
+        driver.note_congested(links.congested());
         match result {
             WriteResult::Blocked => {}
             WriteResult::Done => return,
@@ -129,9 +129,9 @@ impl EventLoop<'_> {
         let (driver, clients, links) = (&mut *self.driver, &mut *self.clients, &mut *self.links);
         let (dirty, mut failed) = (&mut self.io.dirty_links, Vec::new());
         driver.drain_sends(|to, message| links.send(to, message, dirty, &mut failed));
-        if driver.in_flight.large_bytes() > 0 {
+        if driver.in_flight.has_large_values() {
             // An outcome may start the next large write of its command, which must see these frames.
-            driver.note_link_backlog(|counts| links.large_bytes(counts));
+            driver.note_congested(links.congested());
         }
         driver.drain_outcomes(|driver, RequestPart { connection, seq, part, .. }, outcome| {
             clients.with(driver, connection, |client| client.on_outcome(seq, part, outcome))
@@ -148,7 +148,7 @@ impl EventLoop<'_> {
 
     /// Lets waiting writes start. `all`: see `Driver::admit_waiters`.
     pub(super) fn admit_waiters(&mut self, all: bool) {
-        self.driver.note_link_backlog(|counts| self.links.large_bytes(counts));
+        self.driver.note_congested(self.links.congested());
         for (connection, admission) in self.driver.admit_waiters(all) {
             self.clients.with(&mut self.driver, connection, |client| client.on_admission(admission));
         }

@@ -219,6 +219,7 @@ impl GossipHost {
         let Some(gossip) = &mut self.gossip else { return };
         let load = driver.shared.metrics.load();
         let cool_down_ms = driver.shared.run_time.current().values.autoscale_cool_down_ms;
+        self.own_load.follow_change(driver.shared.record().is_some_and(|record| record.next().is_some()));
         self.own_load.measure(&load, cool_down_ms, driver.reading.now.mono_ms);
         gossip.set_load(MemberLoad {
             kept_bytes: load.kept_bytes,

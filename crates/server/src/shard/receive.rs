@@ -119,6 +119,9 @@ fn handle(shard: &ShardThread, message: ShardMessage) {
         ShardMessage::Script(message) => driver().messenger().share_script(message),
         ShardMessage::Bus(namespace, request) => driver().ask_bus(namespace, *request),
         ShardMessage::CallReply(to, cell, reply) => driver().messenger().send_pubsub(&[to], cell, reply),
+        ShardMessage::AskWhoStops { since_ms, replies } => {
+            driver().messenger().ask_who_stops(since_ms, replies)
+        }
         ShardMessage::EndLeases => driver().follow_read_modes(),
         ShardMessage::CopyLimit => driver().limit_copies(),
         ShardMessage::Record(record) => on_record(shard, record, false),

@@ -130,7 +130,11 @@ impl EventLoop<'_> {
                 driver.shared.identity.confirm_alone(driver.reading.now, false);
             }
             driver.shared.metrics.measure_rates(now_ms);
-            driver.shared.history.sample(&driver.shared.metrics, driver.reading.now);
+            let record = driver.shared.record();
+            let members = record.as_ref().map_or(&[][..], |record| &record.layout().spec().members);
+            let is_member = members.iter().any(|member| member.node == driver.shared.node);
+            let members = if is_member { members.len() as u32 } else { 0 };
+            driver.shared.history.sample(&driver.shared.metrics, members, driver.reading.now);
         }
         let (up, needed) = self.links.count();
         driver.metrics.links_up.set(up);

@@ -2,7 +2,7 @@
 //!
 //! [`refresh`] computes the values and applies those that concern the whole process. Each shard applies the rest.
 
-use super::Shared;
+use super::{Shared, queues::ShardMessage};
 use crate::{
     access::budgets::client_count::ClientLimit,
     settings::{
@@ -73,7 +73,7 @@ pub(crate) struct RunTime {
 #[derive(Debug)]
 struct State {
     effective: Arc<Effective>,
-    /// Values for this server only, from a `CONFIG SET` that could not write the policy.
+    /// Values for this server only, set while the policy could not be written.
     temporary: Texts,
     /// Whether the process has been adapted to `effective`.
     is_applied: bool,
@@ -122,6 +122,8 @@ pub(crate) fn set_temporary<'a>(
         };
     }
     refresh(shared);
+    // Open connections take their levels from their shards.
+    shared.mailboxes.broadcast(|| ShardMessage::PolicyChanged);
 }
 
 /// Follows the policy and the layout, and returns the values. Any thread may call this at any time.

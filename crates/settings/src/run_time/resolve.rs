@@ -2,7 +2,7 @@
 
 use super::Row;
 use crate::{OwnValues, RUN_TIME_ROWS, RunTimeValues, check::run_time_bounds};
-use clockwise_admin::view::{SettingSource, SettingView};
+use clockwise_admin::view::{SettingSource, SettingView, is_level};
 use clockwise_core::protocol::request::ChosenLevels;
 use std::collections::BTreeMap;
 
@@ -64,6 +64,14 @@ impl Effective {
             read: chosen("read-level", self.values.read_level),
             write: chosen("write-level", self.values.write_level),
         }
+    }
+
+    /// The levels that were set for this server only.
+    pub fn temporary_levels(&self) -> Texts {
+        let rows = RUN_TIME_ROWS
+            .iter()
+            .filter(|row| is_level(row.name) && self.source(row) == SettingSource::Temporary);
+        rows.map(|row| (row.name.to_owned(), (row.text)(&self.values))).collect()
     }
 
     /// All settings, and then the stored values that this version does not know.

@@ -1,6 +1,5 @@
 //! Procedures for collections that are too large for one atomic change: whole reads, loads and searches.
 
-mod copies;
 mod load;
 mod read;
 mod search;
@@ -9,7 +8,6 @@ mod whole;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use copies::ReadCopies;
 pub(crate) use load::StoreWhole;
 pub(crate) use read::ReadWhole;
 pub(crate) use search::LongSearch;

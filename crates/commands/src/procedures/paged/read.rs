@@ -1,13 +1,12 @@
 //! Reads the value of a key. A collection in pages comes with all its items, never as its root.
 
-use super::{
-    copies::ReadCopies,
-    whole::{ReadProgress, WholeRead},
-};
+use super::whole::{ReadProgress, WholeRead};
 use crate::{
     Change,
+    collection::Root,
     limits::REPLACED_READS,
-    runner::{Answer, Event, Failure, Impact, Next, Procedure, ReadFor, RunContext},
+    procedures::copies::ReadOnCopies,
+    runner::{Answer, Event, Failure, Next, Procedure, ReadFor, RunContext},
 };
 use alloc::boxed::Box;
 use bytes::Bytes;
@@ -28,8 +27,8 @@ pub(crate) struct ReadWhole {
     /// If the collection is replaced or outgrows this size, the caller wants the key's record instead.
     most_bytes: Option<usize>,
     read: Option<Box<WholeRead>>,
-    /// The root with which `read` has begun.
-    root: Option<Entry>,
+    /// The root with which `read` has begun, if the collection is short.
+    short_root: Option<Entry>,
     /// What this read has added to the forecast.
     expected_bytes: usize,
     replaced: usize,
@@ -44,7 +43,7 @@ impl ReadWhole {
             lookup: None,
             most_bytes: None,
             read: None,
-            root: None,
+            short_root: None,
             expected_bytes: 0,
             replaced: 0,
         }
@@ -75,7 +74,8 @@ impl ReadWhole {
             Some(args) => WholeRead::begin_lookup(root, args),
             None => WholeRead::begin(root),
         }?;
-        self.root = Some(root.clone());
+        self.short_root =
+            (!is_hidden && Root::of(root).is_some_and(|it| it.is_short())).then(|| root.clone());
         cx.work_bytes += read.expected_bytes();
         Ok(self.fetch(Box::new(read), change, cx))
     }
@@ -84,7 +84,7 @@ impl ReadWhole {
         self.expected_bytes = self.read.insert(read).expected_bytes();
         cx.forecast.whole_bytes += self.expected_bytes;
         cx.work_bytes = cx.work_bytes.max(self.expected_bytes);
-        Next::change(&self.key, change, Impact::Unseen)
+        ReadOnCopies::start(&self.key, change, self.short_root.clone(), self.purpose, cx)
     }
 }
 
@@ -94,11 +94,7 @@ impl Procedure for ReadWhole {
         let answer = match (event, self.found.take()) {
             (Event::Ready, Some((root, is_hidden))) => return self.begin(&root, is_hidden, cx),
             (Event::Ready, None) => return Ok(Next::read(&self.key, self.purpose)),
-            (Event::Ended(_, Err(failure)), _) => {
-                let root = self.read.take().and(self.root.take());
-                return ReadCopies::after(failure, &self.key, root, self.purpose);
-            }
-            (Event::Ended(_, Ok(answer)), _) => answer,
+            (Event::Ended(_, ending), _) => ending?,
         };
         let Some(mut read) = self.read.take() else {
             if self.most_bytes.is_some() {

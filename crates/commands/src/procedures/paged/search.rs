@@ -5,7 +5,8 @@ use crate::{
     collection::SearchCursor,
     command::division::ListSearch,
     limits::{MOST_SEARCH_BYTES, SEARCH_BYTES, SHARD_VALUE_BYTES, STALLED_SEARCHES},
-    runner::{Answer, Event, Failure, Impact, Next, Procedure, RunContext},
+    procedures::copies::ReadOnCopies,
+    runner::{Answer, Event, Failure, Impact, Next, Procedure, ReadFor, RunContext},
     table::list_search_of,
 };
 use bytes::Bytes;
@@ -104,8 +105,10 @@ impl Procedure for LongSearch {
         {
             return Ok(Next::Done(Answer::Result(result)));
         }
-        let change = self.change();
-        Ok(Next::change(&self.key, change, if self.writes() { Impact::Write } else { Impact::Unseen }))
+        Ok(match self.writes() {
+            true => Next::change(&self.key, self.change(), Impact::Write),
+            false => ReadOnCopies::start(&self.key, self.change(), None, ReadFor::Client, cx),
+        })
     }
 
     fn memory_bytes(&self) -> usize {

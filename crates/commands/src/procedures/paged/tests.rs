@@ -1,6 +1,7 @@
 //! Commands on large collections, against a proposer with all keys in memory.
 
 mod atomic;
+mod copies;
 mod refusals;
 mod searches;
 

@@ -22,7 +22,7 @@ use clockwise_commands::{
     Call, ClusterCommand, Command, ConnectionCommand, Cursor, Expiry, Flag, KeyspaceCommand, Metric,
     PipelineOrder, PopTimeout, RequestOptions, ScanGoal, ServerCommand, Steps,
 };
-use clockwise_core::protocol::request::{Level, Op, Rejected};
+use clockwise_core::protocol::request::{Level, Need, Op, Rejected};
 use clockwise_wire::{
     error::{NOT_AUTHENTICATED, WireError},
     resp::Args,
@@ -76,6 +76,14 @@ fn write_size(command: &Command) -> (usize, Option<u64>) {
         Command::CausalSet { value, options, .. } => (value.len(), options.timeout_ms),
         Command::CausalDelete { options, .. } => (0, options.timeout_ms),
         _ => (0, None),
+    }
+}
+
+/// The answers that a write of one key asks for, and whether it does without Paxos. `default` is that of its connection.
+fn write_level(command: &Command, default: Need) -> (Need, bool) {
+    match command {
+        Command::CausalSet { options, checked, .. } => (options.need.unwrap_or(default), !checked),
+        command => (default, matches!(command, Command::Set { .. })),
     }
 }
 
@@ -152,7 +160,8 @@ impl Handler<'_> {
                 if self.client.admission != Admission::None
                     || !self.driver.admission.admits_small_write(bytes) =>
             {
-                self.admit(WriteIntent::new(key, bytes, self.client_deadline_ms(timeout_ms)))
+                let level = write_level(&call.command, self.client.session.levels.write.need);
+                self.admit(WriteIntent::new(key, bytes, level, self.client_deadline_ms(timeout_ms)))
             }
             _ => Admission::Granted(0),
         };

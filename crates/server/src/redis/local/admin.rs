@@ -25,6 +25,7 @@ pub(crate) fn run(command: AdminCommand, login: &Login, shared: &Shared) -> Loca
             }
             LocalReply::json(&history)
         }
+        AdminCommand::SafeToStop => ask_to_stop(),
         AdminCommand::Identify => LocalReply::json(&crate::reports::status::identify(shared)),
         AdminCommand::Policy => LocalReply::json(&crate::reports::status::policy(shared)),
         // Answered when the layout is durable and every shard has been informed.
@@ -48,6 +49,18 @@ pub(crate) fn run(command: AdminCommand, login: &Login, shared: &Shared) -> Loca
             LocalReply::ok()
         }
     }
+}
+
+/// `CW.STATUS SAFE-TO-STOP`: the reason why not as JSON, or null.
+fn ask_to_stop() -> LocalReply {
+    LocalReply::awaited(|shared, to| {
+        let shared = std::sync::Arc::clone(shared);
+        tokio::task::spawn_local(async move {
+            let why = crate::reports::status::ask_to_stop(&shared).await.err();
+            to.send(&shared.mailboxes, Ok(serde_json::json!(why).to_string()));
+        });
+        Ok(())
+    })
 }
 
 /// `CW.CHANGE`: a proposal is answered when it has begun.

@@ -15,7 +15,7 @@ use crate::{
     state::{Shared, run_time},
 };
 use bytes::Bytes;
-use clockwise_admin::view::SettingSource;
+use clockwise_admin::view::{SettingSource, is_level};
 use clockwise_commands::ConfigCommand;
 use clockwise_core::{changes::events::EventFlags, limits::STRING_BYTES, shard::Durability};
 use clockwise_policy::{Edited, NamespaceEdit, PolicyEdit};
@@ -71,12 +71,31 @@ pub(super) fn run(command: ConfigCommand, login: &Login, shared: &Arc<Shared>) -
         ConfigCommand::Set(pairs) => redis_edit(&shared.settings, &effective, &pairs, replicas),
         ConfigCommand::Store(pairs) => checked(store_edit(&pairs), &effective, replicas),
         ConfigCommand::Unset(names) => checked(unset_edit(&effective, &names), &effective, replicas),
+        ConfigCommand::SetTemporary(pairs) => {
+            return keep_here(shared, checked(store_edit(&pairs), &effective, replicas));
+        }
+        ConfigCommand::UnsetTemporary(names) => {
+            return keep_here(shared, unset_edit(&effective, &names).map_err(|why| format!("ERR {why}")));
+        }
     };
     match edit {
         Err(text) => LocalReply::error(text),
         Ok(edit) if edit.texts.is_empty() => LocalReply::ok(),
         Ok(edit) => submit(login, Arc::clone(shared), edit, is_redis),
     }
+}
+
+/// Changes the temporary values of this server.
+fn keep_here(shared: &Shared, edit: Result<Edit, String>) -> LocalReply {
+    let texts = match edit {
+        Ok(edit) => edit.texts,
+        Err(text) => return LocalReply::error(text),
+    };
+    if let Some((name, _)) = texts.iter().find(|(name, text)| text.is_some() && !is_level(name)) {
+        return LocalReply::error(format!("ERR {name}: only read-level and write-level can be TEMPORARY"));
+    }
+    run_time::set_temporary(shared, texts.iter().map(|(name, text)| (name, text.as_ref())));
+    LocalReply::ok()
 }
 
 /// Writes the policy. `may_stay_here`: a change of the slow log that cannot be written holds for this server.
@@ -255,8 +274,7 @@ fn redis_edit(
 /// Whether a setting has this value already, and not just for the time being.
 fn is_settled(row: &Row, effective: &Effective, value: &str) -> bool {
     // A level that is set also holds for causal requests, which have another default. Only the echo of `CONFIG GET` leaves it unset.
-    let is_unset_level =
-        matches!(row.name, "read-level" | "write-level") && effective.source(row) == SettingSource::Default;
+    let is_unset_level = is_level(row.name) && effective.source(row) == SettingSource::Default;
     (row.has_value(&effective.values, value) && !is_unset_level
         || value.eq_ignore_ascii_case(&redis_value(row, effective)))
         && effective.source(row) != SettingSource::Temporary

@@ -23,12 +23,12 @@ use clockwise_commands::{
 };
 use clockwise_core::{
     changes::{change::Entry, pages::ROOT_BIT},
-    protocol::request::{Ack, FastOutcome, Outcome, Rejected},
+    protocol::request::{FastOutcome, Outcome, Rejected},
     records::version::{Record, Version},
     records::{key, slot::Slot},
 };
 
-/// A read that needs more bytes of pages than this goes to the proposer.
+/// A read that needs more bytes of pages than this goes on in a runner.
 const LOCAL_PAGE_BYTES: usize = 128 * 1024;
 /// The least that is reserved for the reply to a range of a larger collection.
 const RANGE_REPLY_BYTES: usize = 1024 * 1024;
@@ -85,10 +85,7 @@ pub(super) fn try_continue(seq: Seq, outcome: &Outcome, handler: &mut Handler<'_
             Some(Runner::of_whole_reply(key, None, versions, env))
         }
         (_, Outcome::Read(read)) => {
-            return read
-                .record
-                .value(wall_ms)
-                .is_some_and(|root| try_read_pages(seq, root, &read.receipt.acks, handler));
+            return read.record.value(wall_ms).is_some_and(|root| try_read_pages(seq, root, handler));
         }
         (_, Outcome::Changed(changed)) => Runner::after_too_large(&key, &changed.reply, env),
         // A deadline that the client has chosen holds for the whole command.
@@ -136,11 +133,10 @@ fn postpone(seq: Seq, bytes: usize, handler: &mut Handler<'_>) -> bool {
 pub(crate) fn try_read_pages_fast(seq: Seq, outcome: &FastOutcome, handler: &mut Handler<'_>) -> bool {
     let first_byte = Record::glance(&outcome.record).and_then(|view| outcome.record.get(view.value?.start));
     first_byte.is_some_and(|byte| byte & ROOT_BIT != 0)
-        && outcome.clone().into_entry().is_some_and(|root| try_read_pages(seq, root, &outcome.acks, handler))
+        && outcome.clone().into_entry().is_some_and(|root| try_read_pages(seq, root, handler))
 }
 
-/// `acks`: the servers that have answered the read of the root.
-fn try_read_pages(seq: Seq, root: Entry, acks: &[Ack], handler: &mut Handler<'_>) -> bool {
+fn try_read_pages(seq: Seq, root: Entry, handler: &mut Handler<'_>) -> bool {
     let (client, driver) = (&mut *handler.client, &mut *handler.driver);
     let Some(Pending { key, work: PendingWork::One(kind), .. }) = client.replies.get(seq) else {
         return false;
@@ -154,22 +150,11 @@ fn try_read_pages(seq: Seq, root: Entry, acks: &[Ack], handler: &mut Handler<'_>
         return false;
     }
     let env = environment(&client.session, driver);
-    let is_majority = |servers: usize| 2 * servers > env.replicas;
-    let has_majority = is_majority(env.read.need.of(env.replicas))
-        && !env.read.need.is_by_dc()
-        && is_majority(acks.iter().filter(|ack| ack.owner).count());
-    // A short collection is read at the connection's level in either form.
-    let most_bytes = match Root::of(&root) {
-        Some(short) if short.is_short() => Some(LOCAL_PAGE_BYTES + short.stored_bytes()),
-        _ if has_majority => Some(LOCAL_PAGE_BYTES),
-        _ => None,
-    };
+    let short_bytes = Root::of(&root).filter(Root::is_short).map_or(0, |short| short.stored_bytes());
     let has_room = client.output.waiting() + client.replies.bytes() < CONNECTION_REPLY_BYTES;
     let draft = draft_for_read(Some(root.clone()), &driver.reading);
-    let pages = match most_bytes {
-        Some(most) if has_room => LocalPages::new(Slot::of(key), most, driver),
-        _ => None,
-    };
+    let pages =
+        has_room.then(|| LocalPages::new(Slot::of(key), LOCAL_PAGE_BYTES + short_bytes, driver)).flatten();
     match pages.and_then(|pages| read.reply_from_copies(key, draft, &pages)) {
         Some(reply) => handler.answer(seq, Ok(ChangeResult::Reply(reply)), 1),
         None => {

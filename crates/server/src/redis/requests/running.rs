@@ -169,16 +169,13 @@ impl RunHost<'_, '_> {
         if self.handler.client.barrier != Some(self.seq) {
             return Admission::Granted(0);
         }
-        let (key, bytes) = match runner.peek() {
-            Some(Dispatch::Request(Request {
-                key,
-                op: Op::Set { value, .. } | Op::Rmw { change: value },
-                ..
-            })) => (key, value.len()),
-            Some(Dispatch::Request(Request { key, op: Op::Delete { .. }, .. })) => (key, 0),
-            _ => return Admission::Granted(0),
+        let write = match runner.peek() {
+            Some(Dispatch::Request(
+                request @ Request { op: Op::Set { .. } | Op::Rmw { .. } | Op::Delete { .. }, .. },
+            )) => WriteIntent::of(request, runner.environment().deadline_ms),
+            _ => None,
         };
-        self.handler.admit(WriteIntent::new(key, bytes, runner.environment().deadline_ms))
+        write.map_or(Admission::Granted(0), |write| self.handler.admit(write))
     }
 
     /// Returns false if the request waits for admission.

@@ -1,4 +1,4 @@
-//! What a server asks the others about scripts, and about the clients of a namespace (`docs/internals/formats/peer.md`).
+//! What a server asks the others about scripts, the clients of a namespace, and stops (`docs/internals/formats/peer.md`).
 
 use crate::{
     state::queues::Purpose,
@@ -19,6 +19,8 @@ pub(crate) enum ServerCall {
     ResetStatistics,
     /// The time of the last flush of scripts, for a server that was away.
     LastFlush(u64),
+    /// The caller has wanted to stop since this wall time.
+    WhoStops(u64),
 }
 
 /// Appends a number and bytes. Replies and statistics are lists of such pairs.
@@ -80,6 +82,7 @@ impl ServerCall {
             }
             ServerCall::ResetStatistics => put(&[6]),
             ServerCall::LastFlush(at_ms) => put(&[7, *at_ms]),
+            ServerCall::WhoStops(since_ms) => put(&[8, *since_ms]),
         }
     }
 
@@ -122,6 +125,7 @@ impl ServerCall {
             }
             6 => ServerCall::ResetStatistics,
             7 => ServerCall::LastFlush(input.u64().ok()?),
+            8 => ServerCall::WhoStops(input.u64().ok()?),
             _ => return None,
         })
     }
@@ -157,6 +161,7 @@ mod tests {
             ),
             (ServerCall::ResetStatistics, &[6]),
             (ServerCall::LastFlush(9), &[7, 9]),
+            (ServerCall::WhoStops(9), &[8, 9]),
         ] {
             let mut bytes = Vec::new();
             call.encode(&mut bytes);

@@ -1,10 +1,7 @@
 //! The commit log, and the queue between the shards and its thread.
 
 use super::message::LogMessage;
-use crate::{
-    limits::{LOG_BACKLOG_BYTES, LOG_SLOW_BYTES},
-    system::sync::Mutex,
-};
+use crate::system::sync::Mutex;
 use clockwise_core::base::ids::Lsn;
 use clockwise_store::{Log, LogBatch, TryWrite};
 use std::{
@@ -24,7 +21,6 @@ struct WaitingMessages {
 }
 
 /// The commit log, and the queue of its thread.
-#[derive(Default)]
 pub(crate) struct LogQueue {
     /// `None` before it is opened and after it was closed.
     pub(crate) log: Mutex<Option<Log>>,
@@ -36,18 +32,32 @@ pub(crate) struct LogQueue {
     arrived: Condvar,
     /// Bytes that are waiting to be written.
     backlog_bytes: AtomicUsize,
+    /// Above this backlog no write is admitted, and above half of it writers are slowed down.
+    most_bytes: usize,
 }
 
 impl LogQueue {
+    pub(crate) fn new(most_bytes: usize) -> LogQueue {
+        LogQueue {
+            log: Mutex::default(),
+            unsynced: AtomicBool::default(),
+            stalled: AtomicBool::default(),
+            waiting: Mutex::default(),
+            arrived: Condvar::default(),
+            backlog_bytes: AtomicUsize::default(),
+            most_bytes,
+        }
+    }
+
     /// Whether so many bytes are waiting that no write may be admitted.
     pub(crate) fn is_behind(&self) -> bool {
-        self.backlog_bytes() > LOG_BACKLOG_BYTES
+        self.backlog_bytes() > self.most_bytes
     }
 
     /// How far the log is behind, from 0 (not worth slowing down for) to 1,000 (no write is admitted).
     pub(crate) fn pressure(&self) -> u32 {
-        let over = self.backlog_bytes().saturating_sub(LOG_SLOW_BYTES);
-        (over * 1_000 / (LOG_BACKLOG_BYTES - LOG_SLOW_BYTES)).min(1_000) as u32
+        let half = self.most_bytes / 2;
+        (self.backlog_bytes().saturating_sub(half) * 1_000 / half).min(1_000) as u32
     }
 
     /// Bytes that are waiting to be written.

@@ -115,6 +115,8 @@ pub(crate) enum ShardMessage {
     CallReply(MemberNumber, Slot, Bytes),
     /// The other servers have answered the call for which a connection's command waits.
     CallEnded(ConnectionId),
+    /// This server has wanted to stop since this wall time, and asks whether the others stay.
+    AskWhoStops { since_ms: u64, replies: oneshot::Sender<Vec<clockwise_core::base::varint::Reader>> },
     /// For the bus of a namespace.
     Bus(Option<Namespace>, Box<BusRequest>),
     /// The answer to [`BusRequest::Sync`].

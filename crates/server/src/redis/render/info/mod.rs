@@ -186,7 +186,7 @@ fn persistence(driver: &Driver, metrics: &MetricsSnapshot, login: &Login) -> Lin
     lines
 }
 
-/// Owners are equal: for Redis clients each server is a master without replicas, unless it has `--sentinel-replica`.
+/// Owners are equal: for Redis clients each server is a master without replicas, unless Sentinels list it as a replica.
 fn replication(driver: &Driver, port: Port, login: &Login) -> Lines {
     let mut lines = match replica_of(&driver.shared, port, login) {
         Some(master) => vec![
