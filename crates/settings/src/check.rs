@@ -6,7 +6,7 @@ use super::{
     autoscale::policy,
     error::{SettingsError, refuse},
     filter::parse_filter,
-    machine, outer_space_warning, read_text,
+    machine, memory, outer_space_warning, read_text,
 };
 use crate::limits::{CLIENT_MEMORY_LEAST_BYTES, DELAY_MS, SLOW_COMMANDS};
 use clap::Args;
@@ -19,10 +19,6 @@ use std::{fmt, net::SocketAddr, ops::RangeInclusive, os::unix::fs::PermissionsEx
 const SECRET_BYTES_MIN: usize = 16;
 /// Longest cluster secret, in bytes.
 const SECRET_BYTES_MAX: usize = 4 * 1024;
-/// Most memory for entries that wait for the commit log.
-const LOG_MEMORY_BYTES: usize = 64 << 20;
-/// Least memory for data, in bytes.
-const MEMORY_BYTES_MIN: usize = 10 << 20;
 
 /// Lowest limit for copying between data centres, in bytes a second: a single answer may take 256 KiB.
 const DC_COPY_LIMIT_MIN: u64 = 64 << 10;
@@ -211,7 +207,8 @@ fn warnings(settings: &Settings) -> Vec<String> {
 pub(super) fn memory_warning(settings: &Settings, has: u64) -> Option<String> {
     let (data, clients) =
         (settings.memory.unwrap_or(ByteSize(settings.memory_bytes)), ByteSize(settings.client_memory_bytes));
-    let all = [data.0, clients.0, LOG_MEMORY_BYTES].into_iter().fold(0, usize::saturating_add) as u64;
+    let all =
+        [data.0, clients.0, settings.log_backlog_bytes].into_iter().fold(0, usize::saturating_add) as u64;
     (all > has).then(|| {
         format!(
             "--memory {data}, --client-memory {clients} and the commit log may take {} MiB, more than the {} MiB that this process may have",
@@ -275,7 +272,7 @@ fn bounds(s: &Settings) -> Result<(), SettingsError> {
     within("shards", s.shards, 1..=usize::from(CELLS))?;
     within("dns-cache-ms", s.dns_cache_ms, 0..=3_600_000)?;
     within("sync-every-ms", s.sync_every_ms, 1..=60_000)?;
-    at_least("memory", ByteSize(s.memory_bytes), ByteSize(MEMORY_BYTES_MIN))?;
+    at_least("memory", ByteSize(s.memory_bytes), ByteSize(memory::DATA_LEAST_BYTES))?;
     ensure((1..=NAME_BYTES).contains(&s.dc.len()), format!("--dc: 1 to {NAME_BYTES} bytes"))?;
     ensure((1..=NAME_BYTES).contains(&s.rack.len()), format!("--rack: 1 to {NAME_BYTES} bytes"))?;
     at_least("weight", s.weight.unwrap_or(1), 1)?;

@@ -22,6 +22,7 @@ pub mod limits;
 mod load;
 mod login;
 mod machine;
+mod memory;
 mod namespace_ports;
 pub mod run_time;
 mod sentinel;
@@ -51,7 +52,6 @@ pub use words::{
     DurabilityName, LogFormat, PeerEncryption, compression_text, durability_text, parse_compression,
 };
 
-use crate::limits::CLIENT_MEMORY_BYTES;
 use clap::{ArgAction, Args};
 use clockwise_core::{
     base::ids::NodeId,
@@ -217,9 +217,9 @@ settings! {
         #[arg(action = ArgAction::Set, num_args = 0..=1, default_missing_value = "true")]
         sentinel_login: bool = false => bool, "BOOL", "CLOCKWISE_SENTINEL_LOGIN";
         /// Whether Sentinels list this server as a replica where another one is the master. It then reports the role `slave`
-        /// [default: false]
+        /// [default: true]
         #[arg(action = ArgAction::Set, num_args = 0..=1, default_missing_value = "true")]
-        sentinel_replica: bool = false => bool, "BOOL", "CLOCKWISE_SENTINEL_REPLICA";
+        sentinel_replica: bool = true => bool, "BOOL", "CLOCKWISE_SENTINEL_REPLICA";
         /// Whether a server that reaches no majority closes the connections of applications, so that they go to another
         /// server [default: true with --sentinel-port, else false]
         #[arg(action = ArgAction::Set, num_args = 0..=1, default_missing_value = "true")]
@@ -252,9 +252,10 @@ settings! {
         /// Refuse to start unless the data folder is that of this node (40 hex digits)
         node_id: Option<NodeId> = None => NodeId, "ID", "CLOCKWISE_NODE_ID";
         /// Memory that all client connections may hold together, such as 1GiB: replies that they have not read, and commands
-        /// that wait behind these; beyond it the connections that hold most are closed [default: 256MiB]
+        /// that wait behind these; beyond it the connections that hold most are closed. Less with under 1GiB of memory
+        /// [default: 256MiB]
         #[arg(long = "client-memory")]
-        client_memory_bytes as "client_memory": usize = CLIENT_MEMORY_BYTES => Size<usize>, "SIZE", "CLOCKWISE_CLIENT_MEMORY";
+        client_memory_bytes as "client_memory": usize = memory::DEFAULTS.client_bytes => Size<usize>, "SIZE", "CLOCKWISE_CLIENT_MEMORY";
         /// Whether each of several namespaces leaves some of --max-connections and --client-memory to the others
         /// [default: true]
         #[arg(action = ArgAction::Set)]
@@ -297,7 +298,7 @@ settings! {
         /// Longest time between syncs with --durability periodic, in milliseconds or like 2s [default: 1000]
         sync_every_ms: u64 = 1_000 => Millis, "TIME", "CLOCKWISE_SYNC_EVERY_MS";
         /// Memory for data, such as 1GiB: three fifths for what is not yet in tables, two for what is read of them, with their
-        /// indexes and filters [default: 320MiB]
+        /// indexes and filters. Less with under 1GiB of memory [default: 320MiB]
         memory: Option<ByteSize> = None => ByteSize, "SIZE", "CLOCKWISE_MEMORY";
         /// Shard threads, 1 to 16 [default: one per core]
         shards: usize = default_shards(1) => usize, "N", "CLOCKWISE_SHARDS";
@@ -329,7 +330,7 @@ settings! {
         /// Program that starts and stops servers, once --autoscale-max is set here or for the cluster. Without one,
         /// this server only says what it would do
         autoscale_command: Option<PathBuf> = None => PathBuf, "FILE", "CLOCKWISE_AUTOSCALE_COMMAND";
-        /// Instead of a program: the StatefulSet in which this server runs, whose pods are then added and removed
+        /// Instead of a program: the StatefulSet whose pods are added and removed. This server runs in it, or under its service
         autoscale_statefulset: Option<String> = None => Name, "NAME", "CLOCKWISE_AUTOSCALE_STATEFULSET";
         /// Time in which a server that the program starts must wait to be added, in milliseconds or like 5m
         /// [default: 300000]
@@ -457,7 +458,10 @@ settings! {
         client_tls: Option<TlsSettings> = None;
         /// `memory` or its default. [`Options::with_memory`] divides it.
         #[arg(skip)]
-        memory_bytes: usize = 320 << 20;
+        memory_bytes: usize = memory::DEFAULTS.data_bytes;
+        /// Bytes that may wait for the commit log.
+        #[arg(skip)]
+        log_backlog_bytes: usize = memory::DEFAULTS.log_bytes;
     }
 }
 

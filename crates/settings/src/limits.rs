@@ -2,10 +2,14 @@
 
 /// Most shards of a server: a shard owns at least one cell.
 pub const SHARDS: usize = clockwise_core::limits::CELLS as usize;
-/// Default limit on the memory of all clients together: replies that wait, and commands that were read ahead.
+/// Default limit on the memory of all clients together, if memory is ample: replies that wait, and commands that were read ahead.
 pub const CLIENT_MEMORY_BYTES: usize = 256 * 1024 * 1024;
 /// The lowest value of `--client-memory`.
 pub const CLIENT_MEMORY_LEAST_BYTES: usize = 96 * 1024 * 1024;
+/// Bytes that wait for the commit log, above which no write is admitted, if memory is ample. Writers are slowed down from half of it.
+pub const LOG_BACKLOG_BYTES: usize = 64 * 1024 * 1024;
+/// The same with little memory.
+pub const LOG_BACKLOG_LEAST_BYTES: usize = 16 * 1024 * 1024;
 /// Most commands in the slow log.
 pub const SLOW_COMMANDS: usize = 1_024;
 /// The most entries of `ACL LOG`. Each may hold a key.

@@ -28,12 +28,8 @@ pub(super) fn socket(settings: &Settings) -> Result<Option<SocketAddr>, Settings
 }
 
 pub(super) fn warning(settings: &Settings) -> Option<String> {
-    (settings.sentinel_port.is_none()
-        && (settings.sentinel_login || settings.sentinel_replica || !settings.sentinel_alias.is_empty()))
-    .then(|| {
-        "--sentinel-alias, --sentinel-login and --sentinel-replica have no effect without --sentinel-port"
-            .to_owned()
-    })
+    (settings.sentinel_port.is_none() && (settings.sentinel_login || !settings.sentinel_alias.is_empty()))
+        .then(|| "--sentinel-alias and --sentinel-login have no effect without --sentinel-port".to_owned())
 }
 
 pub(super) fn aliases(given: &[String]) -> Result<BTreeMap<String, String>, SettingsError> {

@@ -143,10 +143,10 @@ fn likely_mistakes_give_warnings() {
     mode(0o644);
     assert!(warnings(&["--password-file", path])[0].contains("chmod 600"));
     assert!(warnings(&["--memory", "4096TiB"])[0].contains("this process may have"));
-    let of_defaults = |mib: u64| super::check::memory_warning(&super::Settings::default(), mib << 20);
-    assert!(
-        of_defaults(256).unwrap().contains("640 MiB, more than the 256 MiB") && of_defaults(640).is_none()
-    );
+    let mut given = load(flags(&["--memory", "320MiB", "--client-memory", "256MiB"]), None).unwrap().settings;
+    given.log_backlog_bytes = 64 << 20;
+    let within = |mib: u64| super::check::memory_warning(&given, mib << 20);
+    assert!(within(256).unwrap().contains("640 MiB, more than the 256 MiB") && within(640).is_none());
 }
 
 #[test]

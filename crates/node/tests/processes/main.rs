@@ -32,6 +32,7 @@ mod full_disks;
 mod harness;
 mod health;
 mod hints;
+mod hung_disk;
 mod identity;
 mod idle;
 mod key_reports;

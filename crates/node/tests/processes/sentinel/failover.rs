@@ -21,7 +21,7 @@ fn health(cluster: &TestCluster, server: usize) -> [u16; 3] {
 
 #[test]
 fn a_master_that_stops_names_its_successor_at_every_sentinel() {
-    let mut cluster = sentinels(3, &[]);
+    let mut cluster = sentinels(3, &["--sentinel-replica", "false"]);
     add_namespace(cluster.plain(0), "app");
     let old = agreed(&cluster, &[0, 1, 2]);
     for server in 0..3 {

@@ -1,8 +1,10 @@
 //! Servers that answer, but are behind or have a hung disk.
 
 use super::{agreed, app_port, followers::Followers, sentinels, start, words};
-use crate::harness::{Client, PATIENT, TestCluster, add_namespace, has_tools, http::get, wait_until};
-use std::{fs, process::Command};
+use crate::{
+    harness::{Client, PATIENT, TestCluster, add_namespace, has_tools, http::get, wait_until},
+    hung_disk::HungDisks,
+};
 
 fn health(cluster: &TestCluster, server: usize) -> [u16; 4] {
     ["ready", "ready?complete", "serving", "safe-to-stop"]
@@ -21,20 +23,8 @@ fn a_master_with_a_hung_disk_loses_its_role_its_slots_and_its_clients() {
         return;
     }
     let mut cluster = TestCluster::planned(3, 2, &[]);
-    let library = cluster.folder.path().join("hung_disk.so");
-    let source = library.with_extension("c");
-    fs::write(&source, include_str!("hung_disk.c")).unwrap();
-    assert!(
-        Command::new("cc")
-            .args(["-shared", "-fPIC", "-o"])
-            .args([&library, &source])
-            .status()
-            .unwrap()
-            .success()
-    );
-    let switches = [0, 1, 2].map(|server| cluster.data(server).with_extension("hung"));
-    cluster.environment =
-        switches.clone().map(|it| vec![("LD_PRELOAD", library.clone()), ("HUNG_DISK", it)]).into();
+    let disks = HungDisks::new(cluster.folder.path());
+    cluster.environment = (0..3).map(|server| disks.environment(server)).collect();
     (0..3).for_each(|server| start(&mut cluster, server));
     cluster.init();
     add_namespace(cluster.plain(0), "app");
@@ -43,7 +33,7 @@ fn a_master_with_a_hung_disk_loses_its_role_its_slots_and_its_clients() {
     let followers = Followers::at_half_load(&cluster);
     let [mut idle, mut operator] = [app_port(&cluster, sick), cluster.cluster(sick)].map(Client::connect);
 
-    fs::write(&switches[sick], "").unwrap();
+    disks.hang(sick);
     let successor = agreed(&cluster, &others);
     assert_eq!((idle.try_reply(), operator.text("PING")), (None, "PONG".to_owned()));
     wait_until("the health checks know", || {
@@ -56,7 +46,7 @@ fn a_master_with_a_hung_disk_loses_its_role_its_slots_and_its_clients() {
     assert!(page.out.contains("UNFIT, this server has a hung disk"), "{page:?}");
     followers.wait_until_all_are_served();
 
-    fs::remove_file(&switches[sick]).unwrap();
+    disks.release(sick);
     wait_until("it is back", || health(&cluster, sick) == [200; 4] && is_in_map(&cluster, successor, sick));
     assert_eq!(agreed(&cluster, &[0, 1, 2]), successor);
 }

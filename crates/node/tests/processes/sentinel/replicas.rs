@@ -1,11 +1,11 @@
-//! `--sentinel-replica`.
+//! The replicas that Sentinels list.
 
 use super::{agreed, app_port, ask, sentinel_port, sentinels, start, words};
 use crate::harness::{Client, TestCluster, add_namespace, wait_until};
 
 #[test]
 fn replicas_have_their_role_and_fresh_values_and_are_listed_while_they_work() {
-    let mut cluster = sentinels(3, &["--sentinel-replica", "true"]);
+    let mut cluster = sentinels(3, &[]);
     add_namespace(cluster.plain(0), "app");
     let master = agreed(&cluster, &[0, 1, 2]);
     let ports = [0, 1, 2].map(|offset| app_port(&cluster, (master + offset) % 3));

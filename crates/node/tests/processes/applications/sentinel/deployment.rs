@@ -5,10 +5,7 @@ use crate::{
     harness::{HANG_GUARD, TestCluster, finish, namespace_password, skipped, text, wait_until},
     tls::Pki,
 };
-use clockwise_admin::{
-    Credentials,
-    client::{Client, is_safe_to_stop},
-};
+use clockwise_admin::{Credentials, client::Client};
 use clockwise_tls::{CertificateRequest, client::Connector};
 use std::{ffi::OsString, path::Path, process::Command};
 
@@ -39,14 +36,11 @@ fn password(user: &str) -> String {
 
 impl Deployment {
     /// With `pki`, clients need TLS. Reports the test as skipped if the machine allows no network namespaces.
-    pub fn start(test: &str, pki: Option<Pki>, has_replicas: bool) -> Option<Deployment> {
+    pub fn start(test: &str, pki: Option<Pki>) -> Option<Deployment> {
         let network = Namespaces::new(SERVERS).inspect_err(|why| skipped(test, why)).ok()?;
         let mut flags = vec![format!("--password={}", password(SHARDED))];
         let mut init = [&["init".to_owned()], &flags[..]].concat();
         flags.push(format!("--sentinel-port={SENTINEL_PORT}"));
-        if has_replicas {
-            flags.push("--sentinel-replica=true".to_owned());
-        }
         if let Some(pki) = &pki {
             let hosts = Vec::from_iter(network.hosts.iter().map(ToString::to_string));
             let hosts = Vec::from_iter(hosts.iter().map(String::as_str));
@@ -161,7 +155,9 @@ impl Deployment {
         self.cluster.wait_until_ready();
         wait_until("any server may stop", || {
             (0..SERVERS).all(|server| {
-                matches!(is_safe_to_stop(&self.cluster.http(server).to_string(), HANG_GUARD), Ok(Ok(())))
+                // Unlike the health check, the status takes no turn to stop.
+                self.call(server, SHARDED, &["CW.STATUS"])
+                    .is_some_and(|it| it.contains(r#""not_safe_to_stop":null"#))
             })
         });
     }

@@ -67,11 +67,11 @@ fn program(library: &str) -> Option<Vec<OsString>> {
     }
 }
 
-fn run(master: &str, libraries: &[&str], pki: Option<Pki>, has_replicas: bool) {
-    let Some(mut deployment) = Deployment::start(TEST, pki, has_replicas) else { return };
+fn run(master: &str, libraries: &[&str], pki: Option<Pki>, reads_replicas: bool) {
+    let Some(mut deployment) = Deployment::start(TEST, pki) else { return };
     let start = |library: &&str| {
         let mut command = deployment.command(&program(library)?, master);
-        if has_replicas {
+        if reads_replicas {
             command.env("READS_REPLICA", "1");
         }
         command.arg(master).args(deployment.sentinels(master));

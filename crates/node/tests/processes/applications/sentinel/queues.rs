@@ -29,7 +29,7 @@ fn celery_outlasts_a_rolling_restart() {
 
 fn run(words: Option<Vec<OsString>>, doubled: usize) {
     let Some(words) = words else { return };
-    let Some(mut deployment) = Deployment::start(TEST, None, false) else { return };
+    let Some(mut deployment) = Deployment::start(TEST, None) else { return };
     let jobs = setting("CLOCKWISE_QUEUE_JOBS", 20_000) as usize;
     let mut command = deployment.command(&words, NAMESPACE);
     command.arg(jobs.to_string()).env("MASTER_NAME", NAMESPACE);
