@@ -1,8 +1,10 @@
 //! Finds what is wrong with a cluster.
 
+pub use crate::grade::Grade;
 use crate::{
     amounts::size,
     error::ErrorKind,
+    owners::{NamespaceHealth, slot_grades},
     survey::{StatusReply, Survey},
     tolerance::missing_copies,
     view::{MetricGroup, NamespaceUsage, NamespaceView, StatusView},
@@ -13,28 +15,8 @@ use clockwise_core::protocol::message::Fitness;
 const EXPIRY_WARNING_DAYS: i64 = 7;
 /// So does a namespace that has used this share of its size limit.
 const NEARLY_FULL: f64 = 0.9;
-
-/// The health of a cluster.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Grade {
-    /// Nothing is wrong.
-    Healthy,
-    /// Every slot has a quorum, but something needs attention.
-    Degraded,
-    /// Reads or writes at quorum fail, in some slots or through some server.
-    Unavailable,
-}
-
-impl Grade {
-    /// In one word.
-    pub fn name(self) -> &'static str {
-        match self {
-            Grade::Healthy => "healthy",
-            Grade::Degraded => "degraded",
-            Grade::Unavailable => "unavailable",
-        }
-    }
-}
+/// A server that joins has this long to meet the members, in milliseconds.
+const JOINER_MEETS_MS: u64 = 15_000;
 
 /// What is wrong.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -191,6 +173,7 @@ impl Findings {
             }
         }
         let of_cluster = |grade, cause, reason| Finding { grade, server: None, cause, reason };
+        all.extend(hung_slots(survey).map(|why| of_cluster(Grade::Unavailable, Cause::NoQuorum, why)));
         if all.iter().any(|finding| finding.cause == Cause::NoQuorum) {
             all.extend(
                 stopped_namespaces(survey).map(|why| of_cluster(Grade::Unavailable, Cause::NoQuorum, why)),
@@ -233,13 +216,18 @@ pub fn too_few_copies(survey: &Survey) -> Option<String> {
     (has < wants).then(|| format!("every key has only {has} of {wants} copies, for lack of servers"))
 }
 
-/// Names the namespaces without a majority of owners that answer and have disk space.
+/// A server counts an owner with a hung disk for its quorums, because that owner still answers.
+fn hung_slots(survey: &Survey) -> Option<String> {
+    let hung = survey.views().filter(|(_, view)| view.health.fitness == Fitness::HungDisk.name());
+    let hung = Some(crate::names::listed(hung.map(|(name, _)| name))).filter(|names| !names.is_empty())?;
+    let slots = slot_grades(survey).into_iter().filter(|grade| *grade == Grade::Unavailable).count();
+    (slots > 0)
+        .then(|| format!("{slots} slots have too few owners that take writes, with hung disks at {hung}"))
+}
+
+/// Names the namespaces without a majority of owners that take writes.
 fn stopped_namespaces(survey: &Survey) -> Option<String> {
-    let able =
-        Vec::from_iter(survey.views().filter(|(_, view)| !view.metrics.disk_full()).map(|(name, _)| name));
-    let is_stopped = |it: &&NamespaceView| {
-        2 * it.owners.iter().filter(|owner| able.contains(&owner.as_str())).count() <= it.owners.len()
-    };
+    let is_stopped = |it: &&NamespaceView| NamespaceHealth::of(it, survey).grade == Grade::Unavailable;
     let all = survey.first.view.namespace_list.iter();
     let names = Vec::from_iter(all.filter(is_stopped).map(|it| it.name.clone()));
     (!names.is_empty())
@@ -285,15 +273,12 @@ pub fn unfit(view: &StatusView) -> Option<String> {
 fn flaws(view: &StatusView, joins: bool) -> Vec<(Cause, String)> {
     let mut flaws = Vec::new();
     if view.quorum && !joins {
-        flaws.extend(
-            view.health
-                .not_ready
-                .clone()
-                .or_else(|| view.waits_for.clone())
-                .map(|why| (Cause::NotReady, why)),
-        );
+        let cause = if view.clock.state == "wrong" { Cause::ClocksApart } else { Cause::NotReady };
+        let why = view.health.not_ready.clone().or_else(|| view.waits_for.clone());
+        flaws.extend(why.map(|why| (cause, why)));
     }
-    for member in view.members.iter().filter(|member| member.state() != "live") {
+    let meets = joins && view.health.change_stage_ms.is_none_or(|age_ms| age_ms < JOINER_MEETS_MS);
+    for member in view.members.iter().filter(|member| member.state() != "live" && !meets) {
         flaws.push((
             Cause::Misses(member.member.clone()),
             format!("sees {} as {}", member.member, member.state()),
@@ -304,7 +289,10 @@ fn flaws(view: &StatusView, joins: bool) -> Vec<(Cause, String)> {
     // A server whose resync has stalled is fit.
     let backlog = Some(view.health.backlog_slots).filter(|slots| *slots > 0 && incomplete == 0);
     let lacks = backlog.map(|slots| format!("{slots} slots may lack writes that this server has missed"));
-    flaws.extend(unfit(view).or(lacks).map(|why| (Cause::Unfit, why)));
+    // A server that joins owns nothing yet, so no request misses what it lacks.
+    if !joins || view.health.fitness != Fitness::Behind.name() {
+        flaws.extend(unfit(view).or(lacks).map(|why| (Cause::Unfit, why)));
+    }
     let mismatches = view.metrics.total(MetricGroup::Exchange, "mismatches");
     if mismatches > 0 {
         flaws.push((
@@ -335,6 +323,12 @@ pub fn warnings(survey: &Survey, now_s: i64) -> Vec<String> {
                 "{name}: its password file has changed, but it keeps the old password until it restarts"
             ));
         }
+        all.extend(view.temporary_levels.iter().map(|(setting, level)| {
+            format!(
+                "{name}: its {setting} is {level}, temporarily: once a majority is back, `clockwise config unset {setting}` or \
+                 `config set` ends that"
+            )
+        }));
         if let Some(tls) = view.tls.as_ref().filter(|tls| soon.contains(&tls.expires_s)) {
             all.push(format!("{name}: its TLS certificate expires at {}: renew it", tls.expires));
         }
@@ -344,6 +338,7 @@ pub fn warnings(survey: &Survey, now_s: i64) -> Vec<String> {
             all.push(format!("the namespace {} is nearly full: {}", usage.name, filling(&usage)));
         }
     }
+    all.extend(crate::held_back::collection(survey));
     all
 }
 
@@ -379,4 +374,31 @@ pub fn unsafe_to_stop_of(survey: &Survey, server: &StatusView) -> Option<String>
     let others = survey.views().filter(|(name, _)| Some(*name) != server.name());
     let mut unready = others.filter_map(|(name, view)| Some(format!("{name}: {}", no_quorum(view)?)));
     server.health.not_safe_to_stop.clone().or_else(|| unready.next())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::view::{HealthView, MemberView};
+
+    #[test]
+    fn a_server_that_joins_has_time_to_meet_the_members_and_may_be_behind() {
+        let causes = |fitness: Fitness, age_ms, joins| {
+            let view = StatusView {
+                members: vec![MemberView { member: "s1".into(), ..MemberView::default() }],
+                health: HealthView {
+                    fitness: fitness.name().into(),
+                    unfit: unfitness(fitness).map(str::to_owned),
+                    change_stage_ms: Some(age_ms),
+                    ..HealthView::default()
+                },
+                ..StatusView::default()
+            };
+            Vec::from_iter(flaws(&view, joins).into_iter().map(|(cause, _)| cause))
+        };
+        let misses = || Cause::Misses("s1".into());
+        assert_eq!(causes(Fitness::Behind, 0, true), []);
+        assert_eq!(causes(Fitness::Behind, 0, false), [misses(), Cause::Unfit]);
+        assert_eq!(causes(Fitness::HungDisk, JOINER_MEETS_MS, true), [misses(), Cause::Unfit]);
+    }
 }

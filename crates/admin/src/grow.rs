@@ -13,9 +13,6 @@ use crate::{
 };
 use clockwise_core::base::ids::{Epoch, NodeId};
 
-/// A change of racks may fill a disk up to this share.
-const FULL_PERMILLE: u32 = 900;
-
 /// The rack of the server that advertises a cluster port, if the deployment knows it better than the server.
 pub type RackOf<'a> = &'a dyn Fn(&str) -> Option<String>;
 
@@ -117,17 +114,16 @@ fn plan_change(members: Members, contacts: &[Contact], request: &ChangeRequest) 
         if let Some(other) = contacts.iter().find(|it| it.identified.version != env!("CARGO_PKG_VERSION")) {
             bail!(Unavailable, "{moves} waits until {} runs this release", other.server);
         }
-        // Nobody has read this plan, and a server that is alone in its rack may get a copy of every key.
-        let [before, after] = plan.disks.each_ref().map(|disks| disks.fullest_permille());
-        ensure!(
-            after <= before.max(FULL_PERMILLE),
-            Invalid,
-            "{moves} would fill a disk to {} %: enlarge the disks, or spread the servers evenly over the racks",
-            after / 10
-        );
     }
     let adds = (!request.add.is_empty()).then(|| format!("adding {}", listed(&request.add)));
     let text = Vec::from_iter(adds.into_iter().chain((!moved.is_empty()).then_some(moves))).join("; ");
+    // A new disk may be small, and a server that is alone in its rack may get a copy of every key.
+    if let Some(percent) = plan.overfill_percent() {
+        bail!(
+            Invalid,
+            "{text} would fill a disk to {percent} %: enlarge the disks, or spread the servers evenly over the racks"
+        );
+    }
     Ok(GrowStep::Change(members, Box::new(plan), text))
 }
 
@@ -151,13 +147,16 @@ fn check_not_missed(contacts: &[Contact]) -> Result<()> {
     Ok(())
 }
 
-/// Fails with `Invalid` if the cluster has a member whose advertised cluster port is not among `servers`. A member counts until the
-/// change that removes it is complete. Returns the number of members.
-pub fn check_covered(servers: &[String], credentials: &Credentials) -> Result<usize> {
+/// Fails with `Invalid` if the cluster has a member whose advertised cluster port is not among `servers`, and does not begin
+/// with `kept`. A member counts until the change that removes it is complete. Returns the number of members.
+pub fn check_covered(servers: &[String], kept: Option<&str>, credentials: &Credentials) -> Result<usize> {
     let mut members = Members::of(&servers.join(","), credentials.clone())?;
     members.refresh();
     let everyone: Vec<_> = members.record.everyone().iter().map(|member| member.number).collect();
-    let is_listed = |address: &str| servers.iter().any(|server| server.eq_ignore_ascii_case(address));
+    let is_listed = |address: &str| {
+        servers.iter().any(|server| server.eq_ignore_ascii_case(address))
+            || kept.is_some_and(|kept| address.starts_with(kept))
+    };
     let left_out: Vec<_> = everyone.iter().filter(|member| !is_listed(members.address(**member))).collect();
     ensure!(
         left_out.is_empty(),

@@ -7,7 +7,8 @@
 //! | `credentials`, [`proof`] | user, password and TLS of a client; the login by cluster secret |
 //! | [`view`] | the replies of servers: status, identity, metrics |
 //! | [`members`] | requests to all members of a cluster |
-//! | [`survey`], [`findings`] | the status of all members, and what is wrong with the cluster |
+//! | [`survey`], [`findings`], [`owners`], `grade` | the status of all members, and what is wrong with the cluster, and which owners take no writes |
+//! | `held_back` | what garbage collection waits for |
 //! | [`tolerance`] | which failures a layout survives |
 //! | [`contacts`] | connections to explicitly listed servers, and introducing them to each other |
 //! | [`init`], [`grow`] | the first layout; the steps that make all servers of a list members |
@@ -32,11 +33,14 @@ pub mod contacts;
 mod credentials;
 pub mod error;
 pub mod findings;
+mod grade;
 pub mod grow;
+mod held_back;
 pub mod hex;
 pub mod init;
 pub mod members;
 pub mod names;
+pub mod owners;
 pub mod proof;
 pub mod random;
 pub mod rejoin;

@@ -24,6 +24,43 @@ pub struct FaultTolerance {
     pub majority: Survivable,
     /// Losses after which every slot has a copy.
     pub data: Survivable,
+    /// What the loss of each data centre means. Empty if there is only one.
+    pub dc_losses: BTreeMap<String, DcLoss>,
+}
+
+/// What the slots that suffer most have left without one data centre.
+#[derive(Serialize, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[serde(rename_all = "snake_case")]
+pub enum DcLoss {
+    /// A majority of their owners.
+    Survived,
+    /// Some owners, which serve at levels below a majority.
+    NoMajority,
+    /// No copy.
+    DataLost,
+}
+
+impl DcLoss {
+    fn of(dc: &str, layout: &Layout, sets: &OwnerSets) -> DcLoss {
+        let is_left = |owner: &&MemberNumber| layout.member(**owner).is_some_and(|it| it.dc != dc);
+        let loss = |owners: &Vec<MemberNumber>| match owners.iter().filter(is_left).count() {
+            0 => DcLoss::DataLost,
+            left if 2 * left <= owners.len() => DcLoss::NoMajority,
+            _ => DcLoss::Survived,
+        };
+        sets.iter().map(loss).max().unwrap_or(DcLoss::Survived)
+    }
+
+    fn consequence(self) -> Option<&'static str> {
+        match self {
+            DcLoss::Survived => None,
+            DcLoss::NoMajority => Some(
+                "stops requests at the default level in the other servers too. Reads and SET go on there after `clockwise config set \
+                 read-level local_quorum write-level local_quorum`",
+            ),
+            DcLoss::DataLost => Some("loses data"),
+        }
+    }
 }
 
 /// Failures that leave every slot enough owners. Each count holds by itself, not together with the others.
@@ -49,7 +86,11 @@ impl FaultTolerance {
         let sorted =
             |owners: &[MemberNumber]| BTreeSet::from_iter(owners.iter().copied()).into_iter().collect();
         let (sets, replicas) = (lists.into_iter().map(sorted).collect(), layout.replicas());
+        let dcs = BTreeSet::from_iter(layout.spec().members.iter().map(|member| &member.dc));
+        let losses =
+            dcs.iter().filter(|_| dcs.len() > 1).map(|&dc| (dc.clone(), DcLoss::of(dc, layout, &sets)));
         FaultTolerance {
+            dc_losses: losses.collect(),
             placement: layout.spec().placement().to_string(),
             majority: Survivable::of(layout, &sets, (replicas - 1) / 2),
             data: Survivable::of(layout, &sets, replicas - 1),
@@ -131,11 +172,19 @@ impl fmt::Display for Survivable {
 
 impl fmt::Display for FaultTolerance {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let FaultTolerance { placement, majority, data } = self;
+        let FaultTolerance { placement, majority, data, dc_losses } = self;
         write!(
             f,
             "{placement} virtual nodes\n  majorities survive the failure of {majority}\n  the data survives the loss of {data}"
-        )
+        )?;
+        for loss in BTreeSet::from_iter(dc_losses.values()) {
+            let dcs =
+                Vec::from_iter(dc_losses.iter().filter(|(_, it)| *it == loss).map(|(dc, _)| dc.as_str()));
+            if let Some(consequence) = loss.consequence() {
+                write!(f, "\n  the loss of {} {consequence}", dcs.join(" or "))?;
+            }
+        }
+        Ok(())
     }
 }
 
@@ -157,6 +206,23 @@ mod tests {
         // 12 of 66 pairs and 4 of 220 triples are within a group.
         assert_eq!(majority.to_string(), "any 1 server, or any 1 rack, or 81.8 % of the sets of 2 servers");
         assert_eq!(data.to_string(), "any 2 servers, or any 2 racks, or 98.1 % of the sets of 3 servers");
+    }
+
+    #[test]
+    fn the_data_centres_whose_loss_stops_the_others_are_named() {
+        let of = |dcs: &str, replicas| {
+            let mut spec = spec(dcs.len() as u32, replicas);
+            spec.members.iter_mut().zip(dcs.chars()).for_each(|(member, dc)| member.dc = dc.into());
+            let text = FaultTolerance::of(&Layout::new(spec).unwrap()).to_string();
+            text.lines()
+                .skip(3)
+                .map(|line| line.trim().split(" requests").next().unwrap())
+                .collect::<String>()
+        };
+        assert_eq!(of("aaabbb", 6), "the loss of a or b stops");
+        assert_eq!(of("aaabb", 5), "the loss of a stops");
+        assert_eq!(of("ab", 1), "the loss of a or b loses data");
+        assert_eq!([of("aabbc", 5), of("abc", 3), of("aaa", 3)], [""; 3]);
     }
 
     #[test]

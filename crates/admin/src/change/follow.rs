@@ -10,7 +10,6 @@ use crate::{
 };
 use clockwise_core::{membership::layout_log::Stage, placement::layout::LayoutSpec};
 use std::{
-    collections::VecDeque,
     thread::sleep,
     time::{Duration, Instant},
 };
@@ -24,8 +23,6 @@ const NEAR: Duration = Duration::from_secs(3);
 const STALL_WITH_SILENT: Duration = Duration::from_secs(60);
 /// How long a change may make no progress while all members answer: a disk may be full, or the machine very slow.
 const STALL: Duration = Duration::from_secs(600);
-/// The window over which the speed is measured.
-const MEASURED: Duration = Duration::from_secs(20);
 
 /// Waits until the change to `target` is complete, or any change if there is no target. Calls `on_progress` twice a second,
 /// and at each new stage.
@@ -34,16 +31,11 @@ pub fn follow<E: From<Error>>(
     target: Option<&LayoutSpec>,
     mut on_progress: impl FnMut(&ChangeProgress) -> Result<(), E>,
 ) -> Result<(), E> {
-    let mut speed = Speed::default();
     let (mut last_step, mut last_state) = (Instant::now(), [0; 4]);
     let mut reported: Option<(Instant, u64)> = None;
     loop {
         let views = members.refresh();
-        let mut progress = ChangeProgress::of(&members.record, &views);
-        // Servers measure no rate for a small copy.
-        if views.values().flatten().all(|view| view.copy_rate.is_none()) {
-            speed.measure(&mut progress);
-        }
+        let progress = ChangeProgress::of(&members.record, &views);
         if reported.is_none_or(|(at, epoch)| epoch != progress.epoch || at.elapsed() >= POLL) {
             reported = Some((Instant::now(), progress.epoch));
             on_progress(&progress)?;
@@ -77,7 +69,7 @@ pub fn follow<E: From<Error>>(
             );
         }
         let ends_soon = progress.stage != Stage::Copy
-            || progress.left_ms.is_some_and(|ms| Duration::from_millis(ms) < NEAR);
+            || progress.left_ms.is_none_or(|ms| Duration::from_millis(ms) < NEAR);
         sleep(if ends_soon && last_step.elapsed() < NEAR { FAST_POLL } else { POLL });
     }
 }
@@ -86,27 +78,4 @@ pub fn follow<E: From<Error>>(
 fn silent(progress: &ChangeProgress) -> Option<String> {
     let mut obstacles = progress.obstacles.iter();
     obstacles.find(|(_, why)| matches!(why, Obstacle::Silent(_))).map(|(member, why)| why.sentence(*member))
-}
-
-/// Recent samples of the copying: time, epoch and slots copied.
-#[derive(Default)]
-struct Speed(VecDeque<(Instant, u64, u64)>);
-
-impl Speed {
-    /// Replaces the estimated time left with one based on the measured speed, once there are enough samples.
-    fn measure(&mut self, progress: &mut ChangeProgress) {
-        let (done, all) = progress.slots();
-        if self.0.back().is_some_and(|(_, epoch, last)| *epoch != progress.epoch || *last > done) {
-            self.0.clear();
-        }
-        self.0.push_back((Instant::now(), progress.epoch, done));
-        while self.0.front().is_some_and(|(at, ..)| at.elapsed() > MEASURED) {
-            self.0.pop_front();
-        }
-        let Some((began, _, first)) = self.0.front() else { return };
-        if done > *first && progress.left_ms.is_some() {
-            let took_ms = began.elapsed().as_millis() * u128::from(all - done) / u128::from(done - first);
-            progress.left_ms = Some(u64::try_from(took_ms).unwrap_or(u64::MAX));
-        }
-    }
 }

@@ -1,7 +1,7 @@
 //! A planned change: what it leads to, what it costs, and what may go wrong.
 
 use super::{
-    disks::DiskForecast,
+    disks::{DiskForecast, FULL},
     facts::ClusterFacts,
     moves::{Move, NamespaceMove, moves, namespace_moves, received},
     possible,
@@ -138,6 +138,13 @@ fn shares(before: &Layout, after: &Layout, dead: &[MemberNumber]) -> Vec<Share> 
 }
 
 impl ChangePlan {
+    /// How full the fullest disk gets, in percent, if it gets full, and fuller than any was before. Such a change may never end, so
+    /// nothing may begin it unless an operator has read the plan.
+    pub fn overfill_percent(&self) -> Option<u32> {
+        let [before, after] = self.disks.each_ref().map(DiskFills::fullest_permille);
+        (after > before.clamp((FULL * 1e3) as u32, 1_000)).then_some(after / 10)
+    }
+
     /// The total slots, keys and bytes to copy.
     pub fn total(&self) -> [u64; 3] {
         let sum = |part: fn(&Move) -> u64| self.moves.iter().map(part).sum();

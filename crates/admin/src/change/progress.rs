@@ -1,6 +1,5 @@
 //! The progress of a layout change and why it waits, from the answers of all members. Does no I/O.
 
-use super::plan::takes_ms;
 use crate::{
     error::{Error, ErrorKind, Result},
     members::{Answers, new_servers},
@@ -10,7 +9,6 @@ use crate::{
 use clockwise_core::{
     base::ids::MemberNumber,
     membership::layout_log::{LayoutRecord, Stage},
-    records::slot::Slot,
 };
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,7 +27,7 @@ pub struct ChangeProgress {
     /// The lowest rate limit among the members that copy, in bytes per second.
     pub pace: Option<u64>,
     /// The expected time until everything is copied, in milliseconds. `None` while a pause, a full disk or a server that
-    /// does not answer blocks the change.
+    /// does not answer blocks the change, and until each member has measured its rate.
     pub left_ms: Option<u64>,
     /// The cluster ports of new servers that wait to be added.
     pub new_servers: BTreeSet<String>,
@@ -66,32 +64,6 @@ fn done(left: WorkView) -> WorkView {
     WorkView { copied_bytes: copied, ..WorkView::default() }
 }
 
-/// A member estimates its bytes from the mean size of a slot. A namespace can be far larger, and only its owners know its size.
-fn with_namespaces(
-    left: WorkView,
-    member: MemberNumber,
-    record: &LayoutRecord,
-    views: &Answers<ChangeView>,
-) -> WorkView {
-    let mut sizes = BTreeMap::<u16, (u64, u64)>::new();
-    for (reporter, view) in views {
-        for (&slot, &bytes) in view.iter().flat_map(|view| &view.namespace_bytes) {
-            let (copied, whole) = sizes.entry(slot).or_default();
-            *whole = bytes.max(*whole);
-            *copied += if *reporter == member { bytes } else { 0 };
-        }
-    }
-    sizes.retain(|slot, _| Slot::new(*slot).is_some_and(|slot| record.gains(member, slot)));
-    if sizes.is_empty() || left.slots_to_copy == 0 {
-        return left;
-    }
-    WorkView {
-        copied_bytes: left.copied_bytes.max(Some(sizes.values().map(|(copied, _)| copied).sum())),
-        left_bytes: left.left_bytes.max(Some(sizes.values().map(|(copied, whole)| whole - copied).sum())),
-        ..left
-    }
-}
-
 impl ChangeProgress {
     /// Combines the answers. A member's report about itself is preferred. If it does not answer, the other members know
     /// whether it is ready.
@@ -111,7 +83,7 @@ impl ChangeProgress {
                 slots: part.slots,
                 left: match part.left {
                     Some(left) if ready => done(left),
-                    Some(left) => with_namespaces(left, member, record, views),
+                    Some(left) => left,
                     None if ready => WorkView::default(),
                     None => nothing_done(record.stage(), part.slots),
                 },
@@ -122,19 +94,15 @@ impl ChangeProgress {
         // Limits of members that copy nothing do not matter.
         let copies = |view: &&ChangeView| view.members.iter().any(|part| part.own && part.slots > 0);
         let pace = current().filter(copies).filter_map(|view| view.pace).min();
-        let limit = current().filter_map(|view| view.transfer_limit).chain(pace).min();
-        let takes = |part: &MemberProgress| {
-            let own = views.get(&part.member).and_then(|view| view.as_ref().ok());
-            let left = (part.left.slots_to_copy, part.left.left_bytes.unwrap_or(0));
-            takes_ms([left].into_iter(), own.and_then(|view| view.copy_rate), limit)
-        };
+        let takes =
+            |part: &MemberProgress| if part.left.slots_to_copy == 0 { Some(0) } else { part.left.left_ms };
         let obstacles = Obstacle::all(record, views);
         let stands = |part: &MemberProgress| {
             part.awaited && obstacles.get(&part.member).is_some_and(Obstacle::stops_work)
         };
         let goes_on = pace != Some(0) && !members.iter().any(stands);
-        let left_ms =
-            (goes_on && record.stage() == Stage::Copy).then(|| members.iter().map(takes).max().unwrap_or(0));
+        let longest_ms = members.iter().try_fold(0, |longest: u64, part| Some(longest.max(takes(part)?)));
+        let left_ms = longest_ms.filter(|_| goes_on && record.stage() == Stage::Copy);
         let new_servers = new_servers(views);
         ChangeProgress { epoch, stage: record.stage(), members, obstacles, pace, left_ms, new_servers }
     }

@@ -351,6 +351,7 @@ fn progress_is_put_together_from_all_members() {
                 hints: if number == 4 { 5 } else { 0 },
                 copied_bytes: Some(1 << 20),
                 left_bytes: Some(3 << 20),
+                left_ms: Some(3_000),
                 ..WorkView::default()
             }),
         };
@@ -466,20 +467,19 @@ fn a_cluster_keeps_its_placement_until_a_plan_names_another() {
 }
 
 #[test]
-fn the_rest_of_a_namespace_takes_its_time_at_the_measured_rate() {
+fn a_change_takes_as_long_as_its_slowest_member_and_says_nothing_before_all_know() {
     let facts = cluster(4, 3);
     let spec = facts.record.layout().spec().clone();
     let spec = LayoutSpec { members: spec.members[..3].to_vec(), ..spec };
     let record = facts.record.begin(spec, Vec::new()).unwrap();
-    let slot = Slot::all().find(|slot| record.gains(MemberNumber(1), *slot)).unwrap().number();
-    let view = |mib: u64| ChangeView {
-        epoch: 2,
-        namespace_bytes: [(slot, mib << 20)].into(),
-        ..ChangeView::default()
+    let view = |number: u32, left_ms| {
+        let left = Some(WorkView { slots_to_copy: 1, left_ms, ..WorkView::default() });
+        let part =
+            PartView { member: format!("s{number}"), own: true, slots: 1, left, ..PartView::default() };
+        (MemberNumber(number), Ok(ChangeView { epoch: 2, members: vec![part], ..ChangeView::default() }))
     };
-    let left = Some(WorkView { slots_to_copy: 1, ..WorkView::default() });
-    let part = PartView { member: "s1".to_owned(), own: true, slots: 1, left, ..PartView::default() };
-    let copying = ChangeView { members: vec![part], copy_rate: Some(8 << 20), ..view(100) };
-    let views = [(MemberNumber(1), Ok(copying)), (MemberNumber(2), Ok(view(900)))].into();
-    assert_eq!(ChangeProgress::of(&record, &views).left_ms, Some(100_000));
+    for (second, expected) in [(Some(100_000), Some(100_000)), (None, None)] {
+        let views = [view(1, Some(5_000)), view(2, second)].into();
+        assert_eq!(ChangeProgress::of(&record, &views).left_ms, expected);
+    }
 }

@@ -104,6 +104,11 @@ impl Client {
         self.json(&[b"CW.CHANGE", b"STATUS"])
     }
 
+    /// Asks for the server's turn to stop. Returns the reason if it is refused.
+    pub fn ask_to_stop(&mut self) -> Result<Option<String>> {
+        self.json(&[b"CW.STATUS", b"SAFE-TO-STOP"])
+    }
+
     /// Like [`call`](Client::call), with text arguments.
     pub fn call_words(&mut self, words: &[impl AsRef<str>]) -> Result<Reply> {
         self.call(&words.iter().map(|word| word.as_ref().as_bytes()).collect::<Vec<_>>())

@@ -22,8 +22,6 @@ pub struct ChangeView {
     pub transfer_limit: Option<u64>,
     /// Bytes that it has stored per second in its present or last copy; `null` if its process has made none.
     pub copy_rate: Option<u64>,
-    /// About how many bytes it stores of each namespace that gets a new owner, by slot.
-    pub namespace_bytes: BTreeMap<u16, u64>,
     /// The cluster ports of new servers that have notified this server that they wait to be added.
     pub new_servers: Vec<String>,
     /// The addresses of `new_servers`, by node id.
@@ -68,10 +66,12 @@ pub struct WorkView {
     pub hints: u64,
     /// The size of these hints in bytes.
     pub hint_bytes: u64,
-    /// Bytes that it has copied, estimated from what the members hold; `null` if that is not known.
+    /// Bytes that it has copied; `null` if that is not known.
     pub copied_bytes: Option<u64>,
-    /// Bytes that it still has to copy, estimated in the same way.
+    /// Bytes that it still has to copy, estimated.
     pub left_bytes: Option<u64>,
+    /// How long that takes at the rate so far; `null` until the copy has shown its size and its rate.
+    pub left_ms: Option<u64>,
     /// Records that its process has fetched for copies and rebuilds. Only this figure grows within one large slot.
     pub fetched_records: u64,
 }

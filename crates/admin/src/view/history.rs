@@ -63,6 +63,8 @@ pub struct SampleView {
     pub time_ms: u64,
     /// How long the server has counted, in milliseconds.
     pub span_ms: u64,
+    /// How many members the cluster had, and so how many samples make its whole traffic. 0 if this server was none.
+    pub members: u32,
     /// Commands that read keys.
     pub reads: u64,
     /// Commands that write keys.

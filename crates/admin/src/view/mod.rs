@@ -35,7 +35,7 @@ pub use namespace::NamespaceView;
 pub use policy::{PolicyChangeView, PolicyCounts, PolicyMemberView, PolicyView};
 pub use scale::{ScaleEvent, ScaleLoad, ScaleView};
 pub use sentinel::SentinelView;
-pub use settings::{SettingSource, SettingView};
+pub use settings::{SettingSource, SettingView, is_level};
 pub use status::{
     ClockView, DefaultUserView, GossipView, HealthView, HintsView, LoadView, MemberView, StatusView, WaitView,
 };

@@ -13,8 +13,13 @@ pub enum SettingSource {
     Cluster,
     /// The server's own flag, variable or file.
     Server,
-    /// `CONFIG SET` while the policy could not be written. The value lasts until the server stops.
+    /// Set while the policy could not be written. The value lasts until the server stops, or the setting is changed again.
     Temporary,
+}
+
+/// Whether a setting is the level of reads or of writes. Only these can be changed at the servers that answer, without a majority.
+pub fn is_level(name: &str) -> bool {
+    matches!(name, "read-level" | "write-level")
 }
 
 /// One run-time setting at one server.

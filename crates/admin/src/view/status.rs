@@ -52,6 +52,9 @@ pub struct StatusView {
     pub default_user: DefaultUserView,
     /// The password file holds another password than the one that the server has started with.
     pub password_file_changed: bool,
+    /// The levels that were set for this server without a majority, by the names of their settings.
+    #[serde(default)]
+    pub temporary_levels: BTreeMap<String, String>,
     /// When the server was last told of a good backup, in milliseconds since 1970; `null` if never.
     pub last_backup_ms: Option<u64>,
     /// Its part of the use of namespaces. Those of which it has seen neither keys nor commands are left out.
@@ -246,6 +249,8 @@ pub struct HealthView {
     pub slots_without_write_quorum: u64,
     /// Slots that the server owns but cannot serve reads from.
     pub incomplete_slots: u64,
+    /// About how long the server needs to fill its slots; `null` if it fills none, or cannot tell yet.
+    pub fill_left_ms: Option<u64>,
     /// `fit`, `behind`, `packet_loss` or `hung_disk`.
     pub fitness: String,
     /// Why the server is not fit.

@@ -26,7 +26,7 @@ use std::{
     path::{Path, PathBuf},
     process::ExitCode,
     thread::sleep,
-    time::Duration,
+    time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
 /// The maximum number of attempts at a snapshot while the layout keeps changing.
@@ -90,18 +90,26 @@ impl Backup {
             )],
         };
         let (mut failed, mut newest) = (self.all && !are_hints_delivered, None::<Layout>);
+        let mut copied = Vec::new();
         for (BackupSource { address, .. }, snapshot) in taken {
             match snapshot.and_then(|snapshot| Self::write(to, &address, &snapshot.copy)) {
-                Ok(layout) => newest = newest.into_iter().chain([layout]).max_by_key(Layout::epoch),
+                Ok((layout, data)) => {
+                    newest = newest.into_iter().chain([layout]).max_by_key(Layout::epoch);
+                    copied.push((address, data));
+                }
                 Err(why) => {
                     failed = true;
                     out::complain(&format!("{address} is not backed up: {why}"));
                 }
             }
         }
-        if let Some(why) = newest.and_then(|layout| lacks(to, &layout)) {
-            out::complain(&why);
-            failed |= self.all;
+        if let Some(layout) = newest {
+            if let Some(why) = lacks(to, &layout) {
+                out::complain(&why);
+                failed |= self.all;
+            } else if !failed && are_hints_delivered {
+                copied.iter().for_each(|(address, data)| note_backup(to, &layout, address, data));
+            }
         }
         Ok(if failed { ExitCode::FAILURE } else { ExitCode::SUCCESS })
     }
@@ -135,8 +143,8 @@ impl Backup {
         }
     }
 
-    /// Writes and verifies the backup of one server. Returns its layout.
-    fn write(to: &Path, address: &str, from: &Copied) -> CommandResult<Layout> {
+    /// Writes and verifies the backup of one server. Returns its layout and its data folder.
+    fn write(to: &Path, address: &str, from: &Copied) -> CommandResult<(Layout, PathBuf)> {
         let is_kept =
             |folder: &Path| folder.canonicalize().is_ok_and(|folder| folder.starts_with(from.path()));
         if to.ancestors().any(is_kept) {
@@ -151,11 +159,8 @@ impl Backup {
             let path = path.display();
             return Err(format!("its data is damaged, and so is the copy in {path}: {damage}").into());
         }
-        if let Some(Err(error)) = from.path().parent().map(last_backup::note) {
-            out::complain(&format!("warning: the metrics of {address} will not show this backup: {error}"));
-        }
         out::line(format!("{address}: {bytes} bytes in {}", path.display()))?;
-        Ok(from.layout().clone())
+        Ok((from.layout().clone(), from.path().parent().unwrap_or(from.path()).to_owned()))
     }
 }
 
@@ -190,6 +195,18 @@ fn lacks(folder: &Path, layout: &Layout) -> Option<String> {
         ));
     }
     restorable(folder).err().map(|why| format!("{} cannot be restored: {why}", folder.display()))
+}
+
+/// Tells a server that `folder` can be restored. The backup is as old as its oldest copy, so the server may know a newer one.
+fn note_backup(folder: &Path, layout: &Layout, address: &str, data: &Path) {
+    let copies = layout.spec().members.iter().map(|member| folder.join(member.number.to_string()));
+    let made = copies.filter_map(|copy| copy.metadata().ok()?.modified().ok()).min();
+    let made = made.unwrap_or_else(SystemTime::now);
+    let has_newer =
+        last_backup::time(data).is_some_and(|time| (made..SystemTime::now()).contains(&(UNIX_EPOCH + time)));
+    if !has_newer && let Err(error) = last_backup::note(data, made) {
+        out::complain(&format!("warning: the metrics of {address} will not show this backup: {error}"));
+    }
 }
 
 /// A checkpoint, which the server keeps unchanged until this value is dropped.

@@ -20,9 +20,11 @@ use clockwise_admin::{
     names::{alike, listed},
     replicas::{Replicas, in_brackets},
     survey::{Survey, ask_first},
+    tolerance::FaultTolerance,
 };
 use std::{
     fs,
+    net::ToSocketAddrs,
     path::PathBuf,
     thread::sleep,
     time::{Duration, Instant},
@@ -56,6 +58,13 @@ pub struct Init {
     /// With --check: also fail if a member is down, not ready or rebuilding until the timeout
     #[arg(long, requires = "check", conflicts_with = "grow")]
     all_up: bool,
+    /// With --check: members whose address begins with this text stay too
+    #[arg(long, value_name = "PREFIX", requires = "check", conflicts_with = "grow")]
+    keeps: Option<String>,
+    /// With --check: the deployment ends this server. If no member can be asked, fail unless its name is unknown or it has no
+    /// cluster
+    #[arg(long, value_name = "HOST:PORT", requires = "check", conflicts_with = "grow")]
+    ends: Option<String>,
     /// With --grow or --check: these servers had a cluster, so fail if all are empty
     #[arg(long, requires = "declared")]
     no_create: bool,
@@ -84,7 +93,7 @@ impl Init {
         }
     }
 
-    /// Returns a sentence about the cluster.
+    /// Returns a sentence about the cluster, and the losses that it survives.
     fn create(&self, contacts: &mut [Contact]) -> Result<String> {
         let FirstLayout { layout, missing } = initialise(contacts, &self.replicas)?;
         let (spec, servers) = (layout.spec(), contacts.len());
@@ -103,7 +112,7 @@ impl Init {
             n => format!("cluster {cluster} completed: {n} of {servers} servers had its layout before"),
         };
         wait_until_serving(contacts, &format!("{made}, but it does not serve yet"))?;
-        Ok(made)
+        Ok(format!("{made}\nlayout: {}", FaultTolerance::of(&layout)))
     }
 
     /// Takes steps until all servers are members. Servers may restart or rejoin meanwhile, so a failed step is repeated.
@@ -200,7 +209,7 @@ impl Init {
     fn check(&self) -> CommandResult {
         let ((servers, credentials), began) = (self.servers.read()?, Instant::now());
         loop {
-            match check_covered(&servers, &credentials) {
+            match check_covered(&servers, self.keeps.as_deref(), &credentials) {
                 Ok(members) => match self.all_up.then(|| member_away(&servers, &credentials)).flatten() {
                     None => return out::done(format!("all {members} members are among the servers")),
                     Some(why) if began.elapsed() >= self.servers.timeout() => {
@@ -213,7 +222,7 @@ impl Init {
                 },
                 // The deployment may be the upgrade of such servers.
                 Err(error) if error.kind == ErrorKind::Incompatible => {
-                    return out::done(format!("nothing was checked: {error}"));
+                    return self.pass_unchecked(&error, &credentials);
                 }
                 Err(error) if !matches!(error.kind, ErrorKind::Unavailable | ErrorKind::NotFound) => {
                     return Err(error.into());
@@ -223,10 +232,23 @@ impl Init {
                     if self.no_create && are_empty(first, &credentials) {
                         return Err(self.data_is_missing(first).into());
                     }
-                    return out::done(format!("nothing was checked, because no member answers: {error}"));
+                    return self.pass_unchecked(&error, &credentials);
                 }
                 Err(_) => sleep(RETRY),
             }
+        }
+    }
+
+    fn pass_unchecked(&self, why: &Error, credentials: &Credentials) -> CommandResult {
+        let may_be_member = |server: &&String| {
+            server.to_socket_addrs().is_ok() && !are_empty(&[server.to_string()], credentials)
+        };
+        match self.ends.as_ref().filter(may_be_member) {
+            Some(server) => Err(format!(
+                "{server} may be a member, and the members cannot be asked ({why}): keep the number of servers in this deployment"
+            )
+            .into()),
+            None => out::done(format!("nothing was checked, because no member answers: {why}")),
         }
     }
 }

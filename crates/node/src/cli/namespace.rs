@@ -13,6 +13,7 @@ use clockwise::{
 use clockwise_admin::{
     amounts::size,
     client::Client,
+    owners::NamespaceHealth,
     survey::{Survey, ask_first},
     view::{NamespaceUsage, NamespaceView, SentinelView},
 };
@@ -194,8 +195,10 @@ fn warn_of_default(client: &mut Client) {
     }
 }
 
-/// Each namespace with its use. `None`: no owner has answered.
-fn survey(report: &ReportFlags) -> CommandResult<Vec<(NamespaceView, Option<NamespaceUsage>)>> {
+/// A namespace with its use. `None`: no owner has answered.
+type SurveyedNamespace = (NamespaceView, Option<NamespaceUsage>, NamespaceHealth);
+
+fn survey(report: &ReportFlags) -> CommandResult<Vec<SurveyedNamespace>> {
     let listed = report.server.connect()?.json::<Vec<NamespaceView>>(&[b"CW.NAMESPACE", b"LIST"]);
     let credentials = report.server.credentials()?;
     let survey = Survey::around(ask_first(&report.server.server, &credentials)?.1, &credentials);
@@ -207,9 +210,9 @@ fn survey(report: &ReportFlags) -> CommandResult<Vec<(NamespaceView, Option<Name
     }
     let mut usages = NamespaceUsage::of_cluster(survey.views().map(|(_, view)| view));
     let with_usage = |view: NamespaceView| {
-        let is_known = survey.views().any(|(member, _)| view.owners.iter().any(|owner| owner == member));
-        let usage = is_known.then(|| usages.remove(&view.name).unwrap_or_default());
-        (view, usage)
+        let health = NamespaceHealth::of(&view, &survey);
+        let usage = health.is_measured.then(|| usages.remove(&view.name).unwrap_or_default());
+        (view, usage, health)
     };
     Ok(all.into_iter().map(with_usage).collect())
 }
@@ -228,14 +231,18 @@ fn list(report: &ReportFlags) -> CommandResult<()> {
         "owners",
     ];
     let (mut rows, mut objects, mut notes) = (Vec::new(), Vec::new(), String::new());
-    for (view, usage) in survey(report)? {
+    for (view, usage, health) in survey(report)? {
         let (mut object, figures) = (json!(view), json!(usage));
         for field in
             ["keys", "bytes", "commands_per_s", "cpu_cores", "errors", "errors_per_s", "full", "not_local"]
         {
             object[field] = figures[field].clone();
         }
+        (object["grade"], object["problem"]) = (json!(health.grade.name()), json!(health.problem));
         objects.push(object);
+        if let Some(problem) = health.problem {
+            notes += &format!("\n{}: {}, {problem}", view.name, health.grade.name().to_uppercase());
+        }
         match usage.as_ref().and_then(|it| it.not_local.as_ref()) {
             Some(why) => notes += &format!("\n{}: reads are not local at present, because {why}", view.name),
             None if view.reads == ReadMode::Local.text() => {
@@ -265,8 +272,8 @@ fn list(report: &ReportFlags) -> CommandResult<()> {
 
 fn remove(name: &str, is_confirmed: bool, report: &ReportFlags) -> CommandResult<()> {
     if !is_confirmed {
-        let found = survey(report)?.into_iter().find(|(view, _)| view.name == name);
-        let (view, usage) =
+        let found = survey(report)?.into_iter().find(|(view, ..)| view.name == name);
+        let (view, usage, _) =
             found.ok_or_else(|| format!("there is no namespace {name}: see `clockwise namespace list`"))?;
         let keys = usage.map_or("all keys".to_owned(), |usage| out::counted(usage.keys, "key"));
         let loss = format!(

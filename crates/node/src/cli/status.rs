@@ -264,6 +264,7 @@ fn fill(name: &str, view: &StatusView) -> String {
         return format!("\n{name}: copies {} slots for the change of the cluster", salvaging + filling);
     }
     let mut text = format!("\n{name}: INCOMPLETE, {salvaging} slots being salvaged, {filling} being filled");
+    text.extend(view.health.fill_left_ms.map(|ms| format!(", about {} left", span(ms.max(1_000)))));
     let mut owners: BTreeMap<&str, u64> = BTreeMap::new();
     for (owner, slots) in view.metrics.shards.iter().flat_map(|shard| &shard.fill_waits) {
         *owners.entry(owner).or_default() += slots;
@@ -451,6 +452,25 @@ mod tests {
     }
 
     #[test]
+    fn warnings_name_what_holds_garbage_collection_back() {
+        let with = |numbers| {
+            let metrics = serde_json::from_value(json!({ "shards": [{ "collect": numbers }] })).unwrap();
+            StatusView { metrics, ..view("s1", "") }
+        };
+        let told = |own, other| warnings(&survey(own, other), 0).first().cloned().unwrap_or_default();
+        let down = || Err("s2:1: refused".to_owned());
+        let waits = "s1: garbage collection of 3 slots has waited for up to 1m2s for s2, ";
+        assert_eq!(told(view("s1", ""), down()), format!("{waits}which does not answer"));
+        assert_eq!(told(view("s1", ""), Ok(view("s2", ""))), format!("{waits}which holds 1 writes for s2"));
+        let full = StatusView { hints: Vec::new(), ..view("s2", "") };
+        assert_eq!(told(view("s1", ""), Ok(full)), format!("{waits}whose disk is full"));
+        assert!(told(with(json!([["leap_ms", 2_000]])), down()).ends_with("has leapt ahead by 2s"));
+        let ahead = told(with(json!([["records_ahead", 7], ["ahead_ms", 61_000]])), down());
+        assert!(ahead.contains("of 7 records waits for up to 1m1s, because clocks"), "{ahead}");
+        assert_eq!(told(with(json!([["slots_waiting", 3], ["oldest_wait_ms", 9_000]])), down()), "");
+    }
+
+    #[test]
     fn a_page_shows_states_witnesses_and_silence() {
         let page = page("s1:1", &survey(view("s1", "s2"), Err("s2:1: refused".to_owned())));
         let cells = |line: usize| page.lines().nth(line).unwrap().split_whitespace().collect::<Vec<_>>();
@@ -471,7 +491,9 @@ mod tests {
         assert!(page.contains(clock), "{page}");
         let waits = "\ns1: deletes of 3 slots wait to be collected, the oldest for 1m2s, for s2 in 3\n";
         assert!(page.contains(waits), "{page}");
-        assert!(page.ends_with("\ns2: s2:1: refused\n"), "{page}");
+        let end = "\ns2: s2:1: refused\nwarning: s1: garbage collection of 3 slots has waited for up to 1m2s for s2, \
+                   which does not answer\n";
+        assert!(page.ends_with(end), "{page}");
         let both = survey(view("s1", ""), Ok(view("s2", "")));
         assert!(super::page("s1:1", &both).lines().nth(5).unwrap().contains("  s1  "));
     }

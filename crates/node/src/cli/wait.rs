@@ -1,4 +1,4 @@
-//! `wait`: polls until a server or its cluster is in a state. It changes nothing.
+//! `wait`: polls until a server or its cluster is in a state. It changes nothing, but `safe-to-stop` takes the server's turn to stop.
 
 use super::status_links;
 use crate::{
@@ -9,7 +9,7 @@ use clap::{Args, ValueEnum};
 use clockwise::settings::{listen_of_environment, parse_ms};
 use clockwise_admin::{
     Credentials,
-    client::is_ready,
+    client::{connect, is_ready},
     error::ErrorKind,
     findings::{no_quorum, unhealthy, unsafe_to_stop, unstable},
     survey::{Survey, ask_first},
@@ -66,7 +66,7 @@ enum Goal {
     Healthy,
     /// The cluster is healthy, and no change is under way
     Stable,
-    /// Requests would succeed without the server of --server
+    /// Requests would succeed without the server of --server. The others then do not count on it for 30 seconds
     SafeToStop,
     /// All servers have the same extra cluster secret
     ExtraSecret,
@@ -167,7 +167,10 @@ fn probe(state: Goal, server: &ServerFlags, credentials: &Credentials) -> Probe 
         Goal::Quorum => first.view.health.not_ready.clone().or_else(|| no_quorum(&first.view)),
         Goal::Healthy => unhealthy(&Survey::around(first, credentials)),
         Goal::Stable => unstable(&Survey::around(first, credentials)),
-        Goal::SafeToStop => unsafe_to_stop(&Survey::around(first, credentials)),
+        Goal::SafeToStop => unsafe_to_stop(&Survey::around(first, credentials)).or_else(|| {
+            let refusal = connect(&server.server, credentials).and_then(|mut client| client.ask_to_stop());
+            refusal.unwrap_or_else(|error| Some(error.message))
+        }),
         Goal::ExtraSecret => status_links::extra_secret_missing(&Survey::around(first, credentials)),
     };
     why.map_or(Probe::Reached, Probe::NotYet)

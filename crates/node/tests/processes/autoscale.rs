@@ -1,8 +1,8 @@
 //! `clockwise autoscale` and providers against real servers. How the size follows the load is tested in `core/tests/scale`.
 
-use super::harness::{PATIENT, TestCluster, add_namespace, eventually, finish};
+use super::harness::{PATIENT, TestCluster, add_namespace, clockwise, eventually, finish, ok};
 use serde_json::{Value, json};
-use std::{fs, os::unix::fs::PermissionsExt, path::PathBuf, time::Duration};
+use std::{fs, io::Read, os::unix::fs::PermissionsExt, path::PathBuf, process::Command, time::Duration};
 use tempfile::TempDir;
 
 /// More than the scaler waits before any of its steps here.
@@ -96,6 +96,38 @@ fn a_server_is_known_by_its_identity_however_the_provider_spells_it() {
     join(&mut cluster, 1);
     eventually("it is added", STEP, || has_grown(&cluster));
     assert!(provider.requests("stop").is_empty());
+}
+
+#[test]
+#[ignore = "long: the scaler waits before it acts"]
+fn a_server_without_room_for_its_share_is_not_added_but_stopped() {
+    let provider = Provider::new("");
+    let program = provider.program();
+    let mut cluster =
+        TestCluster::planned(2, 1, &["--weight", "1", "--autoscale-command", program.to_str().unwrap()]);
+    provider.answers(&format!("echo '{}'", json!({ "servers": [cluster.cluster(1).to_string()] })));
+    let mut small = Command::new("unshare");
+    let mount = r#"mkdir -p "$0" && mount -t tmpfs -o size=24m small "$0" && exec "$@""#;
+    small
+        .args(["--map-root-user", "--mount", "sh", "-c", mount])
+        .arg(cluster.data(1))
+        .arg(clockwise().get_program());
+    cluster.start(0, &["--disk-reserve", "16MiB"]);
+    cluster.wait_until_it_answers(0);
+    cluster.operate(0, "init --replicas 1").assert_ok();
+    for key in 0..60 {
+        let mut noise = vec![0; 1 << 20];
+        fs::File::open("/dev/urandom").unwrap().read_exact(&mut noise).unwrap();
+        assert_eq!(cluster.pipe(0).call(&[b"SET", &[key], &noise]).unwrap(), ok());
+    }
+    cluster.operate(0, "config set autoscale-min 2 autoscale-max 2").assert_ok();
+    eventually("an order", STEP, || !provider.requests("start").is_empty());
+    let seed = cluster.peer(0).to_string();
+    cluster.start_with(small, 1, &["--seeds", &seed]);
+    eventually("a stop", STEP, || !provider.requests("stop").is_empty());
+    let trouble = run(&cluster, "status")["s1"]["scaling"]["trouble"].to_string();
+    assert!(trouble.contains("the disk of s2 has no room"), "{trouble}");
+    assert_eq!(cluster.metric(0, "clockwise_epoch"), 1.0);
 }
 
 #[test]

@@ -64,6 +64,10 @@ fn init_grows_a_cluster_and_names_members_that_are_left_out() {
     let grow = ["--grow", "--timeout-ms", "60s", "--replicas", "1"];
     init(&cluster, &[0], &["--check", "--timeout-ms", "100"]).assert_says(0, "nothing was checked");
     init(&cluster, &[0], &grow).assert_says(0, "made of 1 servers");
+    let [member, empty] = [0, 1].map(|server| cluster.cluster(server).to_string());
+    let ends = |server| init(&cluster, &[2], &["--check", "--timeout-ms", "100", "--ends", server]);
+    ends(&member).assert_says(1, "may be a member");
+    ends(&empty).assert_says(0, "nothing was checked");
     init(&cluster, &[0, 1], &grow).assert_says(0, "all 2 servers are members");
     eventually("a server without incomplete slots is complete", LIMIT, || {
         is_yes(&cluster, 1, "/health/ready?complete")
@@ -74,6 +78,7 @@ fn init_grows_a_cluster_and_names_members_that_are_left_out() {
 
     init(&cluster, &[0, 1, 2], &["--check"]).assert_says(0, "all 2 members are among");
     init(&cluster, &[0], &["--check"]).assert_says(1, "cluster plan --remove s2 --commit");
+    init(&cluster, &[0], &["--check", "--keeps", &empty]).assert_says(0, "all 2 members are among");
     init(&cluster, &[0, 1], &["--check", "--user", "default"]).assert_says(1, "NOAUTH");
     init(&cluster, &[2], &grow).assert_says(0, "made of 1 servers");
     init(&cluster, &[0, 1, 2], &grow).assert_says(1, "data of two clusters is not merged");

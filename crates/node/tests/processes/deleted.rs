@@ -1,6 +1,6 @@
 //! Deleted data disappears from the disks and the memory of all servers without help.
 
-use super::harness::{TestCluster, eventually, ok};
+use super::harness::{TestCluster, eventually, finish, ok};
 use clockwise_wire::resp::Reply;
 use memchr::memmem;
 use std::{
@@ -79,6 +79,34 @@ fn deleted_values_leave_the_disks_and_the_memory() {
             disk == 0 && memory < 10 * PARTS_OF_A_VALUE
         });
     }
+}
+
+#[test]
+#[ignore = "long: waits a minute for the warning"]
+fn values_leave_the_disks_while_an_owner_is_down() {
+    let mut cluster = TestCluster::ready(3, &["--compression", "none"]);
+    let value = String::from_utf8(PART.repeat(PARTS_OF_A_VALUE)).unwrap();
+    assert_eq!(cluster.call(0, &["SET", "expires:0", "old"]), ok());
+    cluster.kill(2);
+    for at in 0..200 {
+        let (expires, deleted) = (format!("expires:{at}"), format!("deleted:{at}"));
+        assert_eq!(cluster.call_when_able(0, &["SET", &expires, &value, "EX", "2"]), ok());
+        assert_eq!(cluster.call(0, &["SET", &deleted, &value]), ok());
+        assert_eq!(cluster.call(0, &["DEL", &deleted]), Reply::Integer(1));
+    }
+    let server = cluster.cluster(0).to_string();
+    let status = || finish(["status", "--check", "--server", &server].map(str::to_owned)).out;
+    eventually("no file has a value, and the status names the reason", LIMIT, || {
+        std::thread::sleep(Duration::from_secs(1));
+        (0..2).all(|at| on_disk(&cluster.data(at)) == 0) && status().contains("for s3, which does not answer")
+    });
+    cluster.start(2, &[]);
+    eventually("the markers are collected", LIMIT, || {
+        std::thread::sleep(Duration::from_secs(1));
+        (0..3).all(|at| cluster.metric(at, "clockwise_collect_records_left") == 0.0)
+            && status() == "healthy\n"
+    });
+    assert_eq!(cluster.call_when_able(2, &["GET", "expires:0"]), Reply::Null);
 }
 
 #[test]

@@ -1,9 +1,9 @@
 //! Health checks, `status --check` and `wait` say yes only if requests would succeed.
 
-use super::harness::{PATIENT, TestCluster, eventually, ok};
+use super::harness::{PATIENT, TestCluster, comes_true, eventually, finish, ok};
 use clockwise_admin::client::{has_quorum, is_ready, is_safe_to_stop};
 use clockwise_wire::resp::Reply;
-use std::{fs, io, time::Duration};
+use std::{fs, io, thread, time::Duration};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -49,6 +49,59 @@ fn the_documented_rolling_restart_keeps_a_quorum() {
     assert_eq!((check.code, check.out.as_str()), (Some(0), "healthy\n"), "{check:?}");
     assert!(info_has(&cluster, 0, "loading:0") && info_has(&cluster, 0, "ready:1"));
     assert_eq!(cluster.metric(0, "clockwise_epoch"), 1.0);
+}
+
+/// Asks these servers at once, the even ones with `wait` and the odd ones over HTTP. Returns those that are told yes.
+fn ask_together(cluster: &TestCluster, servers: &[usize]) -> Vec<usize> {
+    let ask = |server: usize| match server % 2 {
+        0 => cluster.operate(server, "wait --for safe-to-stop --timeout 4s").code == Some(0),
+        _ => comes_true(Duration::from_secs(4), || {
+            is_safe_to_stop(&cluster.http(server).to_string(), PATIENCE).unwrap().is_ok()
+        }),
+    };
+    thread::scope(|scope| {
+        let askers =
+            Vec::from_iter(servers.iter().map(|&server| scope.spawn(move || ask(server).then_some(server))));
+        askers.into_iter().filter_map(|asker| asker.join().unwrap()).collect()
+    })
+}
+
+/// The metric takes no turn.
+fn wait_until_each_could_stop(cluster: &TestCluster) {
+    eventually("each server could stop", PATIENCE, || {
+        cluster.running().into_iter().all(|server| cluster.metric(server, "clockwise_safe_to_stop") == 1.0)
+    });
+}
+
+#[test]
+#[ignore = "long: waits until a turn to stop has lapsed"]
+fn of_servers_that_ask_at_once_one_may_stop_until_its_turn_lapses() {
+    let mut cluster = TestCluster::ready(5, &[]);
+    wait_until_each_could_stop(&cluster);
+    let [first] = ask_together(&cluster, &[0, 1, 2, 3])[..] else { panic!("not exactly one") };
+    let others = Vec::from_iter((0..4).filter(|server| *server != first));
+    says_no(&cluster, 4, is_safe_to_stop, &format!("s{} has the turn to stop", first + 1), true);
+
+    // The others cannot tell this from a cut link, behind which the server may stop at any time.
+    cluster.process(first).signal("-STOP");
+    assert_eq!(ask_together(&cluster, &others), [0; 0]);
+    cluster.process(first).signal("-CONT");
+
+    wait_for(&cluster, 4, "safe-to-stop");
+    cluster.stop(4);
+    assert_eq!(ask_together(&cluster, &others), [0; 0]);
+    for key in 0..50 {
+        assert_eq!(cluster.call(first, &["GET", &key.to_string()]), Reply::Null);
+    }
+}
+
+#[test]
+#[ignore = "long: runs servers for some seconds"]
+fn with_five_replicas_two_servers_may_stop_together() {
+    let cluster = TestCluster::servers(5, &[]);
+    finish(cluster.init_command().into_iter().chain(["--replicas", "5"].map(str::to_owned))).assert_ok();
+    wait_until_each_could_stop(&cluster);
+    assert_eq!(ask_together(&cluster, &[0, 1, 2, 3, 4]).len(), 2);
 }
 
 #[test]

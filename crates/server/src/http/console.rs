@@ -2,7 +2,7 @@
 //! need no login.
 
 use super::keys::Failure;
-use super::{Served, accept::prefers, guard::refuse_host};
+use super::{Served, guard::refuse_host};
 use axum::{
     Router,
     extract::State,
@@ -69,17 +69,10 @@ const FILES: &[(&str, &str)] = files![
 /// The redirects are relative, so that a proxy may put a prefix in front of the paths.
 pub(super) fn routes() -> Router<Arc<dyn Served>> {
     Router::new()
-        .route("/", get(root))
+        .route("/", get(async || Redirect::to("ui")))
         .route("/ui", get(file))
         .route("/ui/", get(async || Redirect::to("../ui")))
         .route("/ui/{*file}", get(file))
-}
-
-/// Leads browsers to the console. Programs get the 404 that releases have answered.
-async fn root(uri: Uri, headers: HeaderMap) -> Response {
-    let is_browser = prefers(&headers, "text/html", "application/json");
-    let response = if is_browser { Redirect::to("ui").into_response() } else { not_found(&uri) };
-    ([(header::VARY, "accept")], response).into_response()
 }
 
 async fn file(State(served): State<Arc<dyn Served>>, uri: Uri, headers: HeaderMap) -> Response {

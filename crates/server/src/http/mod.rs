@@ -59,14 +59,14 @@ pub enum Check {
     Quorum,
     /// Like `Quorum`, but owners with a full disk do not count.
     WriteQuorum,
-    /// Requests would succeed without this server.
-    SafeToStop,
 }
 
 /// What the listener needs from the server.
 pub trait Served: Send + Sync + 'static {
     /// Runs a health check. The error is the reason why it fails.
     fn check(&self, check: Check) -> Result<(), String>;
+    /// Whether requests would succeed without this server. After a yes, the others do not count on it for a while.
+    fn ask_to_stop(&self) -> BoxFuture<'_, Result<(), String>>;
     /// Whether the server refuses writes because of its disk.
     fn disk_full(&self) -> bool;
     /// The current values of all metrics.

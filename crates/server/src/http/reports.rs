@@ -5,6 +5,7 @@ use super::{
     Served,
     guard::{self, Viewer},
     keys::Failure,
+    tls::Security,
 };
 use crate::{
     access::namespaces::{may_enter, may_list},
@@ -79,12 +80,16 @@ fn describe(viewer: &Viewer<'_>, served: &dyn Served, head: &Parts) -> Answer {
     guard::parameters(&head.uri, &[])?;
     let user = viewer.user();
     let may = |words| user.namespace().is_none() && viewer.may(words);
+    // A proxy in front may add or remove TLS, so the browser cannot tell.
+    let security = head.extensions.get::<Arc<Security>>();
     let description = json!({
         "user": String::from_utf8_lossy(user.name()),
         "role": Role::of(user).map(Role::name),
         "has_password": !viewer.login.needs_no_password(),
         "namespace": user.namespace(),
         "server": reports(served)?.own_name(),
+        "address": reports(served)?.own_address(),
+        "tls": security.is_some_and(|it| it.is_encrypted || it.tls.is_required()),
         "version": env!("CARGO_PKG_VERSION"),
         "may": {
             "cluster": may(STATUS),
@@ -97,6 +102,7 @@ fn describe(viewer: &Viewer<'_>, served: &dyn Served, head: &Parts) -> Answer {
             "settings": may(Listing::Settings.command()),
             "slowlog": may(Listing::SlowLog.command()),
             "keys": viewer.may(&[b"cw.keys", b"search"]),
+            "administer": may(&[b"acl", b"setuser", user.name()]),
         },
     });
     Ok(guard::json_text(description.to_string()))

@@ -95,7 +95,7 @@ async fn quorum(State(served): State<Backend>) -> Response {
 }
 
 async fn safe_to_stop(State(served): State<Backend>) -> Response {
-    verdict(served.check(Check::SafeToStop), "not_safe_to_stop", r#"{"status":"safe_to_stop"}"#)
+    verdict(served.ask_to_stop().await, "not_safe_to_stop", r#"{"status":"safe_to_stop"}"#)
 }
 
 fn verdict(answer: Result<(), String>, code: &'static str, yes: &'static str) -> Response {

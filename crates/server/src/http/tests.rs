@@ -26,6 +26,10 @@ impl Served for Pretend {
         }
     }
 
+    fn ask_to_stop(&self) -> super::BoxFuture<'_, Result<(), String>> {
+        Box::pin(async { self.check(Check::Quorum) })
+    }
+
     fn disk_full(&self) -> bool {
         false
     }

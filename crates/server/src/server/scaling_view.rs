@@ -16,6 +16,9 @@ pub(super) fn view(shared: &Shared) -> Option<(MemberNumber, View)> {
     let me = layout.by_node(shared.node)?.number;
     let (membership, topology) = (shared.membership.get(), shared.topology()?);
     let is_down = |number| membership.member(number).is_some_and(|gossip| gossip.state == "down");
+    let peers = shared.health.peers();
+    let is_full =
+        |number| peers.iter().any(|it| it.member == number && it.condition.is_some_and(|it| it.disk_full));
     let members = &layout.spec().members;
     let rack = |name: &str| members.iter().position(|member| member.rack == name).unwrap_or(0) as u16;
     let chosen = chosen(shared, layout);
@@ -49,7 +52,7 @@ pub(super) fn view(shared: &Shared) -> Option<(MemberNumber, View)> {
             largest_namespaces: Vec::new(),
             changing: record.next().is_some(),
             waiting: shared.new_servers(),
-            lost: lost(&record, &is_down),
+            lost: lost(&record, &|number| is_down(number) || is_full(number)),
             provided: None,
         },
     ))
@@ -65,9 +68,9 @@ fn chosen(shared: &Shared, layout: &Layout) -> BTreeSet<MemberNumber> {
         .collect()
 }
 
-/// New servers of the change under way that are down.
-fn lost(record: &LayoutRecord, is_down: &dyn Fn(MemberNumber) -> bool) -> Vec<String> {
+/// New servers of the change under way that cannot take their data.
+fn lost(record: &LayoutRecord, is_stuck: &dyn Fn(MemberNumber) -> bool) -> Vec<String> {
     let next = record.next().map(|next| next.layout.spec().members.as_slice()).unwrap_or_default();
     let joins = next.iter().filter(|member| record.layout().member(member.number).is_none());
-    joins.filter(|member| is_down(member.number)).map(|member| member.addresses.cluster.clone()).collect()
+    joins.filter(|member| is_stuck(member.number)).map(|member| member.addresses.cluster.clone()).collect()
 }

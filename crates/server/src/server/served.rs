@@ -8,7 +8,7 @@ use crate::{
     },
     http::{self, BoxFuture, Check, Family, KeyService, LoginRefusal, Served},
     limits::UNCOUNTED_BYTES,
-    reports::status::{change, health, status},
+    reports::status::{ask_to_stop, change, health, status},
     settings::Settings,
     state::{Shared, queues::ResourceGuard},
 };
@@ -40,8 +40,11 @@ impl Served for OnceLock<ServerHandle> {
             Check::Complete => health::complete(shared),
             Check::Quorum => health::quorum(shared),
             Check::WriteQuorum => health::write_quorum(shared),
-            Check::SafeToStop => health::safe_to_stop(shared),
         }
+    }
+
+    fn ask_to_stop(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async { ask_to_stop(&self.get().ok_or(RECOVERING)?.shared).await })
     }
 
     fn disk_full(&self) -> bool {

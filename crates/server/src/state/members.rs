@@ -22,6 +22,11 @@ impl Shared {
         self.layouts.others().is_some_and(|others| others.into_iter().all(is_away))
     }
 
+    /// `None` unless this server is a member, or is being added.
+    pub(crate) fn own_number(&self) -> Option<MemberNumber> {
+        Some(self.record()?.by_node(self.node)?.number)
+    }
+
     /// This server's condition. `None` until all shards have counted their incomplete slots.
     pub(crate) fn condition(&self, now_ms: u64) -> Option<Condition> {
         Some(Condition {

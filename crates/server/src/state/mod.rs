@@ -24,13 +24,14 @@ use crate::{
     state::cluster::{
         Layouts, MembershipView, Refusals, StartState, Topology, addresses::OwnAddress, book::PeerBook,
         encryption, identity::Identity, joining::Joining, link_claims, policy, scaling::Scaling, sentinel,
+        stop_turn::StopTurn,
     },
     state::queues::{
         Control, ControlQueue, LogQueue, Mailboxes, copy_reads, crossing::Gate, eviction,
         job_queue::JobQueue, lifecycle::Lifecycle, workers,
     },
     system::clock::{self, Clock},
-    system::sync::Published,
+    system::sync::{Mutex, Published},
     telemetry::{health::HealthBoard, history, hot_keys, metrics::Metrics},
 };
 use clockwise_commands::Failure;
@@ -88,6 +89,7 @@ pub(crate) struct Shared {
     pub(crate) own_address: OwnAddress,
     pub(crate) joining: Joining,
     pub(crate) scaling: Scaling,
+    pub(crate) stop_turn: Mutex<StopTurn>,
     /// `None` without a certificate.
     pub(crate) tls: Option<Arc<ClientTls>>,
     pub(crate) clients: ClientCount,
@@ -159,7 +161,7 @@ impl Shared {
             link_claims: Default::default(),
             joining: Joining::default(),
             scaling: Scaling::default(),
-            log: Arc::new(LogQueue::default()),
+            log: Arc::new(LogQueue::new(settings.log_backlog_bytes)),
             jobs: JobQueue::default(),
             workers: workers::Workers::default(),
             metrics,
@@ -184,6 +186,7 @@ impl Shared {
             audit: audit::Audit::default(),
             pubsub: pubsub::PubSub::default(),
             sentinel: Default::default(),
+            stop_turn: Default::default(),
             topology: Published::default(),
             maps: AtomicU64::new(0),
             membership: Published::default(),

@@ -58,7 +58,8 @@ impl History {
     }
 
     /// Looks at the disk, and closes the present interval if its time is up. Shard 0 calls this with a tick that it has anyway.
-    pub(crate) fn sample(&self, metrics: &Metrics, now: Now) {
+    /// `members`: see [`SampleView::members`].
+    pub(crate) fn sample(&self, metrics: &Metrics, members: u32, now: Now) {
         self.space.lock().note_disk(metrics.disk_full(), metrics.evicted_keys(), now.wall_ms);
         let interval = |now: &Now| now.wall_ms - now.wall_ms % HISTORY_STEP_MS;
         let Samples { open, closed } = &mut *self.samples.lock();
@@ -68,7 +69,7 @@ impl History {
         let totals = Totals::of(metrics);
         if let Some((began, before)) = open {
             let sample = totals.since(before, interval(began), now.mono_ms - began.mono_ms);
-            push(closed, sample, HISTORY_SAMPLES);
+            push(closed, SampleView { members, ..sample }, HISTORY_SAMPLES);
         }
         // After the clock was set back, intervals would occur twice.
         closed.retain(|sample| sample.time_ms < interval(&now));
@@ -161,6 +162,7 @@ impl Totals {
         SampleView {
             time_ms,
             span_ms,
+            members: 0,
             reads: self.reads - before.reads,
             writes: self.writes - before.writes,
             errors: self.errors - before.errors,
@@ -182,7 +184,7 @@ mod tests {
     fn only_the_last_intervals_are_kept_and_each_once() {
         let (history, metrics) = (History::new(0), Metrics::new(2));
         for second in 0..=1_000 {
-            history.sample(&metrics, at(second * 1_000, second * 1_000));
+            history.sample(&metrics, 3, at(second * 1_000, second * 1_000));
             metrics.shards[0].commands[Metric::Get].done.add(2);
             metrics.shards[1].commands[Metric::Set].rejected.one();
             metrics.shards[1].commands[Metric::CwStatus].done.one();
@@ -191,10 +193,11 @@ mod tests {
         let samples = history.view().samples;
         let latency = Durations([(7, 5)].into());
         let (time_ms, span_ms, syncs) = (995_000, 5_000, Durations::default());
-        let last = SampleView { time_ms, span_ms, reads: 10, writes: 5, errors: 5, latency, syncs };
+        let last =
+            SampleView { time_ms, span_ms, members: 3, reads: 10, writes: 5, errors: 5, latency, syncs };
         assert_eq!((samples.len(), samples.last()), (HISTORY_SAMPLES, Some(&last)));
-        history.sample(&metrics, at(1_001_000, 900_000));
-        history.sample(&metrics, at(1_006_000, 905_000));
+        history.sample(&metrics, 3, at(1_001_000, 900_000));
+        history.sample(&metrics, 3, at(1_006_000, 905_000));
         let samples = history.view().samples;
         assert!(samples.is_sorted_by(|earlier, later| earlier.time_ms < later.time_ms));
         assert_eq!(samples.last().unwrap().time_ms, 900_000);

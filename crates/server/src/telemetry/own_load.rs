@@ -34,6 +34,8 @@ pub(crate) struct OwnLoad {
     /// Memory for caches, indexes and filters.
     cache_bytes: u64,
     before: Option<Totals>,
+    /// A layout change was under way at the last look.
+    was_changing: bool,
     meter: Meter,
 }
 
@@ -45,7 +47,16 @@ impl OwnLoad {
             millicores: usable_millicores(shards),
             cache_bytes: Options::with_memory(memory_bytes).cache_bytes as u64,
             before: None,
+            was_changing: false,
             meter: Meter::new(SCALE_COOL_DOWN_MS),
+        }
+    }
+
+    /// Begins anew when a layout change has ended. Moving slots is no load that more servers would take, and the step to a new share
+    /// of the requests is no trend.
+    pub(crate) fn follow_change(&mut self, is_changing: bool) {
+        if std::mem::replace(&mut self.was_changing, is_changing) && !is_changing {
+            (self.before, self.meter) = (None, Meter::new(SCALE_COOL_DOWN_MS));
         }
     }
 
@@ -77,7 +88,7 @@ impl OwnLoad {
         }
     }
 
-    /// What is known of the load; `None` for a while after the start.
+    /// What is known of the load; `None` for a while after the start, and after a layout change.
     pub(crate) fn load(&self) -> Option<scale::ResourceLoad> {
         self.meter.load()
     }
@@ -96,6 +107,20 @@ fn permille(part: u64, whole: u64) -> u32 {
 mod tests {
     use super::{OwnLoad, Totals};
     use crate::telemetry::metrics::ServerLoad;
+    use clockwise_core::placement::scale::Resource;
+
+    #[test]
+    fn the_work_of_a_layout_change_is_forgotten_when_it_ends() {
+        let (mut own, mut load) = (OwnLoad::new(1, 500), ServerLoad::default());
+        for second in 0..120 {
+            let is_changing = second < 60;
+            load.operations += if is_changing { 9_000 } else { 100 };
+            own.follow_change(is_changing);
+            own.measure(&load, 300_000, second * 1_000);
+        }
+        let usage = own.load().unwrap().of(Resource::Operations);
+        assert_eq!((usage.soon, usage.peak), (100, 100));
+    }
 
     #[test]
     fn shares_are_those_of_what_the_server_can_use() {

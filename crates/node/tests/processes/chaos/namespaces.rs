@@ -78,6 +78,15 @@ impl Namespaces {
         self.filter(to, &dropped[to]);
     }
 
+    /// Drops a share of the packets that a server gets from the other servers, until its directions are set or healed.
+    pub fn lose(&self, to: usize, percent: u8) {
+        for sender in self.hosts.iter().filter(|host| **host != self.hosts[to]) {
+            let rule =
+                format!("add rule ip chaos in ip saddr {sender} numgen random mod 100 < {percent} drop");
+            self.nft(to, &[&rule]).expect("the chain is there");
+        }
+    }
+
     /// Opens all directions again.
     pub fn heal(&self) {
         let mut dropped = self.dropped.lock().expect("nobody panics with it");

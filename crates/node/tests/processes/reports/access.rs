@@ -102,7 +102,7 @@ fn an_administrator_sees_all(cluster: &TestCluster, login: &str) {
     until(|| request("/v1/cluster"), |it| it["grade"] == "healthy");
     let user = json!({
         "name": "limited", "enabled": true, "has_password": true, "role": null, "read_level": null, "write_level": null,
-        "rules": "%R~cart:* resetchannels -@all +slowlog",
+        "accepts_certificate": false, "namespace": null, "rules": "%R~cart:* resetchannels -@all +slowlog",
     });
     let users = get("/v1/users");
     assert!(list(&users["users"]).contains(&user), "{users}");

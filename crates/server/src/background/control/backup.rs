@@ -23,7 +23,7 @@ use std::{
     io,
     sync::{Arc, mpsc},
     thread,
-    time::Duration,
+    time::{Duration, SystemTime},
 };
 
 /// The state of the server's backup. Belongs to the control thread.
@@ -123,7 +123,7 @@ impl Backups {
 
 /// `CW.BACKUP DONE`: notes the time, for the metric and the status.
 pub(super) fn on_done(shared: &Shared, to: ReplyTo) {
-    let noted = last_backup::note(&shared.settings.data_dir).map(|()| "{}".to_owned());
+    let noted = last_backup::note(&shared.settings.data_dir, SystemTime::now()).map(|()| "{}".to_owned());
     to.send(
         &shared.mailboxes,
         noted.map_err(|error| format!("the time of the backup cannot be noted: {error}")),

@@ -46,6 +46,7 @@ struct KeyDetail<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     lock: Option<LockView>,
     context: Option<String>,
+    may_write: bool,
     values: Vec<ValueDetail<'a>>,
     /// `None` for a user without the right to `CW.EXPLAIN`.
     owners: Option<Vec<OwnerDetail>>,
@@ -145,6 +146,7 @@ pub(super) async fn serve(State(served): State<Arc<dyn Served>>, head: Parts) ->
         read_error,
         lock,
         context: sealed.map(|sealed| context::to_text(&sealed)),
+        may_write: viewer.may(&[b"cw.set", &target.name, b"value"]),
         values,
         owners: holdings.as_ref().map(|holdings| holdings.iter().map(owner).collect()),
     };

@@ -61,6 +61,10 @@ impl Served for FakeServer {
         Ok(())
     }
 
+    fn ask_to_stop(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async { Ok(()) })
+    }
+
     fn disk_full(&self) -> bool {
         false
     }

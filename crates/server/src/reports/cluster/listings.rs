@@ -12,6 +12,7 @@ use crate::{
     },
     telemetry::slow_log::{IN_NAMESPACE, SlowScope},
 };
+use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::BytesMut;
 use clockwise_admin::{
     error::{Error, ErrorKind, Result},
@@ -181,6 +182,7 @@ fn slow_command(entry: &Reply, user: &User) -> Option<Value> {
         "took_us": took_us,
         "command": text(words.first()?),
         "key": shown.map(String::from_utf8_lossy),
+        "key_base64": shown.map(|key| STANDARD.encode(key)),
         "redacted": key.is_some() && shown.is_none(),
         "address": text(address),
         "client": client,

@@ -29,6 +29,7 @@ pub(crate) use surveyor::Snapshot;
 use crate::{limits::LISTINGS, reports::status, state::Shared};
 use clockwise_admin::{
     error::Result,
+    owners::NamespaceHealth,
     view::{NamespaceUsage, NamespaceView},
 };
 use clockwise_core::records::key::Namespace;
@@ -57,6 +58,11 @@ impl Reports {
         Some(self.shared.record()?.by_node(self.shared.node)?.number.to_string())
     }
 
+    /// The address of this server's cluster port.
+    pub(crate) fn own_address(&self) -> &str {
+        &self.shared.settings.advertise.cluster
+    }
+
     /// A recent survey. `None` while the server stops.
     pub(crate) async fn snapshot(&self) -> Option<Arc<Snapshot>> {
         self.surveyor.lock().await.snapshot(&self.shared).await
@@ -79,7 +85,9 @@ impl Reports {
                 "name": String::from_utf8_lossy(user.name()),
                 "enabled": user.is_enabled(),
                 "has_password": !is_open,
+                "accepts_certificate": user.accepts_certificate(),
                 "role": Role::of(user).map(Role::name),
+                "namespace": user.namespace(),
                 "read_level": user.levels().read.map(|level| level.to_string()),
                 "write_level": user.levels().write.map(|level| level.to_string()),
                 "rules": String::from_utf8_lossy(&user.rights().join(&b' ')),
@@ -96,6 +104,7 @@ impl Reports {
         let show = |view: NamespaceView| {
             // The survey may still have a removed namespace of the same name.
             let usage = usage.remove(&view.name).filter(|it| it.slot == view.slot).unwrap_or_default();
+            let health = NamespaceHealth::of(&view, &snapshot.survey);
             json!({
                 "name": view.name,
                 "slot": view.slot,
@@ -110,6 +119,12 @@ impl Reports {
                 "errors_per_second": usage.errors_per_s,
                 "proposer": view.proposer,
                 "full": usage.full,
+                "measured": health.is_measured,
+                "reads": view.reads,
+                "not_local": usage.not_local,
+                "grade": health.grade.name(),
+                "hindered_owners": health.hindered,
+                "problem": health.problem,
             })
         };
         json!({ "namespaces": views.into_iter().map(show).collect::<Vec<_>>() })

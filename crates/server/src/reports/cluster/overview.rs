@@ -2,7 +2,7 @@
 
 use super::{Snapshot, ring, servers, traffic};
 use clockwise_admin::{
-    findings::{Cause, Finding, Findings, Grade, too_few_copies, unsafe_to_stop_of},
+    findings::{Cause, Finding, Findings, Grade, too_few_copies, unsafe_to_stop_of, warnings},
     survey::{Survey, Surveyed},
     view::MetricGroup,
 };
@@ -34,6 +34,7 @@ pub(crate) fn cluster(snapshot: &Snapshot) -> Value {
         "grade": findings.grade().name(),
         "summary": summary(findings.grade(), survey),
         "findings": findings.iter().filter(|it| !is_repetition(survey, it)).map(finding).collect::<Vec<_>>(),
+        "warnings": warnings(survey, (snapshot.now_ms / 1_000) as i64),
         "servers": survey.servers.iter().map(server).collect::<Vec<_>>(),
         "slots": ring::slot_counts(snapshot),
         "keys": keys(survey),

@@ -2,7 +2,7 @@
 
 use super::{Snapshot, servers};
 use crate::reports::status::SlotHealth;
-use clockwise_admin::survey::Surveyed;
+use clockwise_admin::{survey::Surveyed, view::HealthView};
 use clockwise_core::{base::ids::MemberNumber, membership::layout_log::LayoutRecord, records::slot::Slot};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -17,6 +17,7 @@ pub(crate) fn ring(snapshot: &Snapshot, known_epoch: Option<u64>) -> Value {
         json!({
             "name": name,
             "state": servers::state(survey, server),
+            "flaw": servers::flaw(server),
             "dc": server.member.dc,
             "rack": server.member.rack,
             "slots": shares.get(name).unwrap_or(&0),
@@ -47,10 +48,14 @@ pub(crate) fn ring(snapshot: &Snapshot, known_epoch: Option<u64>) -> Value {
 
 pub(super) fn slot_counts(snapshot: &Snapshot) -> Value {
     let count = |health| snapshot.slots.iter().filter(|slot| **slot == health).count();
+    // Servers tell only how many slots await a resync. Those that await a rebuild are short already.
+    let resyncs = |health: &HealthView| health.backlog_slots.saturating_sub(health.incomplete_slots);
+    let backlog: u64 = snapshot.survey.views().map(|(_, view)| resyncs(&view.health)).sum();
+    let behind = count(SlotHealth::Whole).min(backlog as usize);
     json!({
         "total": snapshot.slots.len(),
-        "whole": count(SlotHealth::Whole),
-        "short": count(SlotHealth::Short),
+        "whole": count(SlotHealth::Whole) - behind,
+        "short": count(SlotHealth::Short) + behind,
         "no_quorum": count(SlotHealth::NoQuorum),
     })
 }

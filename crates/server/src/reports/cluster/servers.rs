@@ -6,22 +6,31 @@ use super::{
     traffic::{Throughput, rounded},
 };
 use clockwise_admin::{
-    findings::unfit,
+    findings::{Cause, Findings, unfit},
     survey::{Survey, Surveyed},
     view::{MemberView, MetricGroup, StatusView},
 };
-use clockwise_core::placement::layout::Layout;
+use clockwise_core::{placement::layout::Layout, protocol::message::Fitness};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 pub(crate) fn servers(snapshot: &Snapshot) -> Value {
     let survey = &snapshot.survey;
     let shares = survey.record.as_ref().map(|record| shares(record.layout())).unwrap_or_default();
+    let findings = Findings::of(survey);
+    // These tell of other servers, or are in `error`.
+    let is_own = |cause: &Cause| {
+        !matches!(cause, Cause::Misses(_) | Cause::Hints | Cause::NoQuorum | Cause::Silent(_))
+    };
     let server = |server: &Surveyed| {
         let (member, last) = (&server.member, snapshot.answers.get(&server.member.member));
+        let problems =
+            findings.iter().filter(|it| it.server.as_ref() == Some(&member.member) && is_own(&it.cause));
         json!({
             "name": member.member,
             "state": state(survey, server),
+            "flaw": flaw(server),
+            "problems": problems.map(|it| it.message()).collect::<Vec<_>>(),
             "answers": server.answer.is_ok(),
             "error": server.answer.as_ref().err().map(ToString::to_string),
             "age_ms": last.map(|last| u64::try_from(last.at.elapsed().as_millis()).unwrap_or(u64::MAX)),
@@ -59,6 +68,21 @@ pub(super) fn state(survey: &Survey, server: &Surveyed) -> &'static str {
         (true, "live") => "live",
         _ => "suspected",
     }
+}
+
+/// The worst that is wrong with a server that answers, in two words.
+pub(super) fn flaw(server: &Surveyed) -> Option<&'static str> {
+    let view = &server.answer.as_ref().ok()?.view;
+    let is = |fitness: Fitness| view.health.fitness == fitness.name();
+    let lacks_data = is(Fitness::Behind) || view.health.backlog_slots + view.health.incomplete_slots > 0;
+    let flaws = [
+        (is(Fitness::HungDisk), "hung disk"),
+        (view.metrics.disk_full(), "full disk"),
+        (is(Fitness::PacketLoss), "packet loss"),
+        (view.clock.state == "wrong", "wrong clock"),
+        (lacks_data && !server.joins, "catching up"),
+    ];
+    flaws.into_iter().find_map(|(has, flaw)| has.then_some(flaw))
 }
 
 /// The size of a server's tables and memtables.

@@ -12,6 +12,8 @@ use crate::{
 use clockwise_admin::{
     client::Client,
     error::{Error, ErrorKind, Result},
+    findings::Grade,
+    owners::slot_grades,
     survey::{StatusReply, Survey, Surveyed, everyone, status_of},
     view::{ChangeView, HistoryView, Identified, MemberView, StatusView},
 };
@@ -82,7 +84,7 @@ impl Surveyor {
             return Some(Arc::clone(snapshot));
         }
         let (now_ms, server) = (shared.clock.read().now.wall_ms, Arc::clone(shared));
-        let (record, own, slots) = spawn_blocking(move || look_at_self(&server)).await.ok()?;
+        let (record, own, mut slots) = spawn_blocking(move || look_at_self(&server)).await.ok()?;
         let (own, began) = (Arc::new(own), Instant::now());
         let members = everyone(&own.status, record.as_ref());
         self.contacts.retain(|name, _| members.iter().any(|(member, _)| member.member == *name));
@@ -114,6 +116,7 @@ impl Surveyor {
             servers.push(Surveyed { member, joins, answer });
         }
         let survey = Survey { first: reply(&own.status), record, servers };
+        discount_stuck_copies(&mut slots, &survey);
         let snapshot =
             Arc::new(Snapshot { now_ms, survey, answers, slots, hanging, policy: shared.policy.current() });
         self.last = Some((Instant::now(), Arc::clone(&snapshot)));
@@ -125,6 +128,15 @@ fn look_at_self(shared: &Shared) -> (Option<LayoutRecord>, MemberAnswer, Vec<Slo
     let record = shared.record().map(|record| LayoutRecord::clone(&record));
     let (status, history, change) = (status::status(shared), shared.history.view(), status::change(shared));
     (record, MemberAnswer { at: Instant::now(), status, history, change }, status::slot_health(shared))
+}
+
+/// A copy on a hung or full disk still answers reads, but misses every write.
+fn discount_stuck_copies(slots: &mut [SlotHealth], survey: &Survey) {
+    for (health, grade) in slots.iter_mut().zip(slot_grades(survey)) {
+        if *health == SlotHealth::Whole && grade != Grade::Healthy {
+            *health = SlotHealth::Short;
+        }
+    }
 }
 
 /// The reports need only the parsed status.

@@ -49,19 +49,48 @@ pub(super) fn series(snapshot: &Snapshot) -> Value {
     // Each server closes an interval with a later tick. Until all have, the sum would be too low.
     let newest_ms = snapshot.now_ms.saturating_sub(HISTORY_STEP_MS + 2 * PUBLISH_MS);
     let oldest_ms = newest_ms.saturating_sub(HISTORY_SAMPLES as u64 * HISTORY_STEP_MS - 1);
-    let mut points: BTreeMap<u64, Throughput> = BTreeMap::new();
+    let mut intervals: BTreeMap<u64, Vec<&SampleView>> = BTreeMap::new();
     let samples = snapshot.answers.values().flat_map(|answer| &answer.history.samples);
     for sample in samples.filter(|sample| (oldest_ms..=newest_ms).contains(&sample.time_ms)) {
-        points.entry(sample.time_ms).or_default().add(sample, sample.span_ms);
+        intervals.entry(sample.time_ms).or_default().push(sample);
     }
-    let point = |(time_ms, point): (u64, Throughput)| {
-        json!({
-            "time_ms": time_ms,
-            "reads": rounded(point.reads),
-            "writes": rounded(point.writes),
-            "errors": rounded(point.errors),
-            "p99_us": point.latency.p99_us(),
-        })
-    };
-    json!({ "step_ms": HISTORY_STEP_MS, "points": points.into_iter().map(point).collect::<Vec<_>>() })
+    let points = intervals.iter().map(|(time_ms, samples)| point(*time_ms, samples));
+    json!({ "step_ms": HISTORY_STEP_MS, "points": points.collect::<Vec<_>>() })
+}
+
+/// Adds up what the servers have counted in one interval.
+fn point(time_ms: u64, samples: &[&SampleView]) -> Value {
+    let mut sum = Throughput::default();
+    samples.iter().for_each(|sample| sum.add(sample, sample.span_ms));
+    // At the end of a layout change the members disagree on their number.
+    let sizes = || samples.iter().map(|sample| sample.members as usize).filter(|members| *members > 0);
+    json!({
+        "time_ms": time_ms,
+        "reads": rounded(sum.reads),
+        "writes": rounded(sum.writes),
+        "errors": rounded(sum.errors),
+        "p99_us": sum.latency.p99_us(),
+        "partial": sizes().min().is_some_and(|members| sizes().count() < members),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_point_is_partial_if_a_member_of_that_time_has_no_sample() {
+        for (sizes, is_partial) in [
+            (&[3, 3, 3][..], false),
+            (&[3, 3], true),
+            (&[3, 3, 0], true),
+            (&[3, 3, 3, 0], false),
+            (&[3, 4, 4, 0], false),
+            (&[0], false),
+        ] {
+            let samples =
+                Vec::from_iter(sizes.iter().map(|&members| SampleView { members, ..Default::default() }));
+            assert_eq!(point(0, &Vec::from_iter(&samples))["partial"], is_partial, "{sizes:?}");
+        }
+    }
 }

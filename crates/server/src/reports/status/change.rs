@@ -6,10 +6,8 @@ use clockwise_admin::view::{ChangeView, PartView, WorkView};
 use clockwise_core::{
     base::ids::MemberNumber,
     membership::layout_log::{LayoutRecord, Stage},
-    records::slot::Slot,
 };
 use clockwise_store::Space;
-use std::collections::BTreeMap;
 
 /// The progress of the current layout change.
 pub(crate) fn change(shared: &Shared) -> ChangeView {
@@ -52,20 +50,8 @@ pub(crate) fn change(shared: &Shared) -> ChangeView {
         waits_for: record.awaited().iter().filter(|it| !is_ready(it)).map(ToString::to_string).collect(),
         members: everyone.filter(takes_part).map(part).collect(),
         unreached: unreached(shared, &record),
-        namespace_bytes: namespace_bytes(shared, &record),
         ..limits
     }
-}
-
-/// See [`ChangeView::namespace_bytes`].
-fn namespace_bytes(shared: &Shared, record: &LayoutRecord) -> BTreeMap<u16, u64> {
-    let all = shared.admin.namespace_usage.of_server(&shared.policy.current().namespaces);
-    // Tables are compressed, so the namespaces may count more bytes than the server has.
-    let counted: u64 = all.iter().map(|it| it.bytes).sum();
-    let percent = (100 * shared.metrics.data_bytes() / counted.max(1)).clamp(1, 100);
-    let moves = |slot| record.holders(slot).len() > record.layout().owners(slot).len();
-    let moving = all.iter().filter(|it| Slot::new(it.slot).is_some_and(moves));
-    moving.map(|it| (it.slot, it.bytes * percent / 100)).collect()
 }
 
 /// Free bytes of the disk above the reserve. Read from the file system, because a new server has no engine statistics yet.
@@ -99,23 +85,21 @@ fn work(shared: &Shared, record: &LayoutRecord, me: MemberNumber, slots: u64) ->
             hint_bytes += queue.bytes;
         }
     }
-    let copied = slots.saturating_sub(slots_to_copy);
-    let has = u64::from(record.layout().slots_owned(me)) + copied;
-    let per_slot = shared.metrics.data_bytes().checked_div(has).or_else(|| others_per_slot(shared, record));
-    let bytes = |slots: u64| Some(per_slot?.saturating_mul(slots));
+    let copy = shared.metrics.copy_rate.progress().filter(|_| slots_to_copy > 0);
+    let guess = |slots: u64| Some(others_per_slot(shared, record)?.saturating_mul(slots));
     WorkView {
         slots_to_copy,
         slots_behind,
         hints,
         hint_bytes,
-        copied_bytes: bytes(copied),
-        left_bytes: bytes(slots_to_copy),
+        copied_bytes: copy.map(|it| it.copied_bytes).or_else(|| guess(slots.saturating_sub(slots_to_copy))),
+        left_bytes: copy.and_then(|it| it.left_bytes).or_else(|| guess(slots_to_copy)),
+        left_ms: copy.and_then(|it| it.left_ms),
         fetched_records: shared.metrics.fetched_records(),
     }
 }
 
-/// The size of a replica of a slot, averaged over the members whose load gossip knows. For a server that has no slots
-/// itself yet.
+/// The size of a replica of a slot, averaged over the members whose load gossip knows. It serves until the sources have named their sizes.
 fn others_per_slot(shared: &Shared, record: &LayoutRecord) -> Option<u64> {
     let membership = shared.membership.get();
     let (mut bytes, mut slots) = (0, 0);

@@ -4,7 +4,7 @@ use super::owners::{Obstacle, Owners, QuorumFor};
 use crate::{
     limits::{DRAIN_MS, LAYOUT_LAG_MS, MEET_MS, SETTLE_MS, SHARD_HUNG_MS, SHARD_STALL_MS},
     state::Shared,
-    state::cluster::{CLUSTERS_DIFFER, SECRETS_DIFFER, VERSIONS_DIFFER},
+    state::cluster::{CLUSTERS_DIFFER, SECRETS_DIFFER, VERSIONS_DIFFER, stop_turn::StopIntent},
 };
 use clockwise_admin::{findings::unfitness, tolerance::missing_copies, view::HealthView};
 use clockwise_core::{
@@ -42,12 +42,23 @@ pub(crate) fn ready(shared: &Shared) -> Result<(), String> {
 /// without a quorum would take all servers out of service.
 pub(crate) fn serving(shared: &Shared) -> Result<(), String> {
     ready(shared)?;
-    if !shared.sentinel.cut_off.get().contains(&None) {
+    if !shared.sentinel.cut_off.get().contains(&None) || serves_locally(shared) {
         return fit_enough(shared);
     }
     let silent = shared.health.peers().into_iter().filter(|peer| !peer.answers).map(|peer| peer.member);
     let why = unreached(shared, silent).unwrap_or_else(|| "too few of the other servers answer".to_owned());
     Err(format!("this server is cut off: {why}"))
+}
+
+/// Whether the default levels need only this server's data centre, and most of its servers answer.
+fn serves_locally(shared: &Shared) -> bool {
+    let levels = shared.run_time.requests().levels;
+    let is_local =
+        [levels.read, levels.write].iter().all(|it| it.is_some_and(|it| it.need == Need::LocalQuorum));
+    let Some(record) = shared.record().filter(|_| is_local) else { return false };
+    let is_near = |number| record.member(number).is_some_and(|it| it.dc == shared.settings.dc);
+    let near = Vec::from_iter(shared.health.peers().into_iter().filter(|peer| is_near(peer.member)));
+    2 * (1 + near.iter().filter(|peer| peer.answers).count()) > 1 + near.len()
 }
 
 /// Fails if this server is unfit, and enough others can take its clients.
@@ -156,8 +167,11 @@ pub(crate) fn waits_for(shared: &Shared, health: &HealthView) -> Option<String> 
     upgrade.or_else(|| health.no_quorum.clone()).or_else(unconfirmed).or_else(|| awaited_policy(shared))
 }
 
-/// Whether requests at quorum, and at this server's default levels, would succeed without this server.
-pub(crate) fn safe_to_stop(shared: &Shared) -> Result<(), String> {
+/// Whether requests at quorum, and at this server's default levels, would succeed without this server, and without those that do not stay.
+pub(super) fn safe_to_stop_with(
+    shared: &Shared,
+    intent: &dyn Fn(MemberNumber) -> Option<StopIntent>,
+) -> Result<(), String> {
     // A server outside of a cluster owns nothing.
     let Some(record) = shared.record() else { return Ok(()) };
     let topology = shared.topology().ok_or_else(|| no_routing_map(shared))?;
@@ -167,7 +181,7 @@ pub(crate) fn safe_to_stop(shared: &Shared) -> Result<(), String> {
         return Err("a change of the cluster is under way: see `clockwise cluster status`".to_owned());
     }
     let replicas = record.layout().replicas();
-    let owners = Owners::now(shared, record, &topology, QuorumFor::Stop);
+    let owners = Owners::now(shared, record, &topology, QuorumFor::Stop).without_leaving(intent);
     let defaults = shared.run_time.requests().levels;
     let mut needs = vec![(Need::Quorum, "no quorum")];
     for (level, lacks) in [
@@ -209,12 +223,13 @@ pub(crate) fn view(shared: &Shared) -> HealthView {
         backlog_slots: report.backlog_slots.into(),
         not_ready: ready(shared).err(),
         not_serving: serving(shared).err(),
-        not_safe_to_stop: safe_to_stop(shared).err(),
+        not_safe_to_stop: safe_to_stop_with(shared, &|_| Some(StopIntent::Stays)).err(),
         slots_without_quorum: reads.as_ref().map_or(0, |shortfall| shortfall.slots),
         slots_without_write_quorum: writes.as_ref().map_or(0, |shortfall| shortfall.slots),
         no_quorum: reads.map(|shortfall| shortfall.why),
         no_write_quorum: writes.map(|shortfall| shortfall.why),
         incomplete_slots: shared.condition(now_ms).map_or(0, |own| own.incomplete.count.into()),
+        fill_left_ms: shared.metrics.copy_rate.progress().and_then(|copy| copy.left_ms),
         missing_copies: shared.record().map_or(0, |record| missing_copies(&record) as u64),
         tick_ages_ms: board.tick_ages_ms(now_ms).collect(),
         layout_lag_ms: board.lag().map_or(0, |lag| now_ms.saturating_sub(lag.since_ms)),

@@ -6,10 +6,12 @@ mod encryption;
 pub(crate) mod health;
 mod owners;
 mod policy;
+mod stop;
 
 pub(crate) use change::change;
 pub(crate) use owners::{SlotHealth, slot_health};
 pub(crate) use policy::{namespaces, policy};
+pub(crate) use stop::ask_to_stop;
 
 use crate::{folder::last_backup, settings::durability_text, state::Shared};
 use capacity::capacity;
@@ -102,6 +104,7 @@ pub(crate) fn status(shared: &Shared) -> StatusView {
         policy_version: shared.policy.current().version.number,
         policy: shared.policy.counts(shared.clock.read().now.mono_ms),
         default_user: default_user(shared),
+        temporary_levels: shared.run_time.current().temporary_levels(),
         password_file_changed: shared.logins.password_file.has_changed(),
         last_backup_ms: last_backup::time(&shared.settings.data_dir).map(|time| time.as_millis() as u64),
         namespace_slots: policy::namespace_slots(shared),

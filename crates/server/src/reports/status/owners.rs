@@ -2,7 +2,10 @@
 
 use crate::{
     limits::LAYOUT_LAG_MS,
-    state::{Shared, cluster::Topology},
+    state::{
+        Shared,
+        cluster::{Topology, stop_turn::StopIntent},
+    },
     telemetry::{
         condition::{Condition, Incomplete},
         health::Peer,
@@ -34,6 +37,10 @@ pub(super) enum Obstacle {
     Unfit(Fitness),
     /// The server that asks whether it may stop.
     Stopped,
+    /// Another server has the turn to stop.
+    MayStop,
+    /// Another server has asked earlier whether it may stop.
+    GoesFirst,
 }
 
 /// What owners are needed for.
@@ -109,6 +116,23 @@ impl Owners {
         let members = record.everyone().into_iter().map(|member| member.number);
         let obstacles = members.filter_map(|member| Some((member, obstacle(member)?))).collect();
         Owners { record, me, obstacles }
+    }
+
+    /// Counts only on the members that have said that they stay.
+    pub(super) fn without_leaving(mut self, intent: &dyn Fn(MemberNumber) -> Option<StopIntent>) -> Owners {
+        for member in self.record.everyone().into_iter().map(|member| member.number) {
+            let obstacle = match intent(member) {
+                Some(StopIntent::Stays) => continue,
+                Some(StopIntent::GoesFirst) => Obstacle::GoesFirst,
+                Some(StopIntent::MayStop) => Obstacle::MayStop,
+                None => Obstacle::Unheard,
+            };
+            // Only a member that is being filled still counts for some slots.
+            if matches!(self.obstacles.get(&member), None | Some(Obstacle::Incomplete(_))) {
+                self.obstacles.insert(member, obstacle);
+            }
+        }
+        self
     }
 
     pub(super) fn obstacles(&self) -> impl Iterator<Item = (MemberNumber, Obstacle)> {
@@ -207,6 +231,8 @@ impl fmt::Display for Obstacle {
             Obstacle::Starting => f.write_str("is still starting"),
             Obstacle::Unfit(fitness) => f.write_str(unfitness(*fitness).unwrap_or_default()),
             Obstacle::Stopped => f.write_str("would be stopped"),
+            Obstacle::MayStop => f.write_str("has the turn to stop"),
+            Obstacle::GoesFirst => f.write_str("has asked earlier to stop"),
         }
     }
 }

@@ -14,7 +14,7 @@ use super::scaling_view;
 use crate::{server::ServerHandle, settings::Settings};
 use clockwise_admin::{
     change::{ChangePlan, ChangeRequest, propose},
-    error::Error,
+    error::{Error, ErrorKind},
     members::Members,
     names::listed,
     view::{ScaleLoad, ScaleView},
@@ -316,7 +316,7 @@ impl Autoscaler {
             Order::Remove(server) => self.remove(me, server, scaler),
             Order::Relieve(goal) => self.relieve(me, goal, view, scaler),
             Order::Abort => {
-                self.note("gives the change up: it waits for new servers that are down".to_owned());
+                self.note("gives the change up: it waits for new servers that are down or full".to_owned());
                 if let Err(error) =
                     self.cluster.members(me).and_then(|mut members| propose::abort(&mut members))
                 {
@@ -368,8 +368,13 @@ impl Autoscaler {
 
     /// After a failure the scaler still waits for a while, because a proposal that timed out may yet take effect.
     fn propose(&mut self, planned: Result<(Members, ChangePlan), Error>) {
-        let begun =
-            planned.and_then(|(mut members, plan)| propose::begin(&mut members, &plan.target).map(|()| plan));
+        let begun = planned.and_then(|(mut members, plan)| {
+            if let Some(percent) = plan.overfill_percent() {
+                let message = format!("a disk would be {percent} % full: {}", plan.warnings.join("; "));
+                return Err(Error { kind: ErrorKind::Invalid, message });
+            }
+            propose::begin(&mut members, &plan.target).map(|()| plan)
+        });
         match begun {
             Ok(plan) => {
                 if !plan.namespaces.is_empty() {
@@ -420,7 +425,8 @@ impl Autoscaler {
             self.server.note_scaling(format!("{word}: {reason}"));
         }
         let trouble = scaler.trouble(now_ms);
-        if trouble.is_none() {
+        // A change that was not begun becomes a trouble only when its time is up.
+        if trouble.is_none() && !matches!(scaler.task(), Task::Adding(_) | Task::Removing(..)) {
             self.failure = None;
         }
         if !matches!(scaler.task(), Task::Asking { .. })

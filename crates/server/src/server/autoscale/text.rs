@@ -143,7 +143,9 @@ pub(super) fn trouble(trouble: &Trouble) -> String {
              is among their --seeds",
             names.join(", ")
         ),
-        Trouble::Died(names) => format!("{} died while their data was copied", names.join(", ")),
+        Trouble::Died(names) => {
+            format!("{} died, or ran out of disk space, while their data was copied", names.join(", "))
+        }
         Trouble::NotAdded(names) => format!("{} could not be added", names.join(", ")),
         Trouble::NotAsked => "the provider could not be asked which server may leave".to_owned(),
         Trouble::Vetoed => {

@@ -14,6 +14,7 @@ pub(crate) mod policy;
 pub(crate) mod resolve;
 pub(crate) mod scaling;
 pub(crate) mod sentinel;
+pub(crate) mod stop_turn;
 mod topology;
 mod unfit;
 

@@ -284,5 +284,12 @@ numbers! {
         "slots_waiting" shard.collect.slots_waiting;
         "oldest_wait_ms" shard.collect.oldest_wait_ms
             => gauge("collect_oldest_wait", "How long the oldest of these records could have been removed").seconds();
+        "values_freed" shard.collect.freed
+            => counter("collect_values_freed", "Expired values removed from the disk while their records had to stay");
+        "records_ahead" shard.collect.ahead
+            => gauge("collect_records_ahead", "Deleted and expiring records that wait for the clocks to reach their times");
+        "ahead_ms" shard.collect.ahead_ms => gauge("collect_ahead", "How long the last of these must still wait").seconds();
+        "leap_ms" shard.collect.leap_ms
+            => gauge("collect_clock_leap", "The leap of the time for which garbage collection rests, or 0").seconds();
     }
 }

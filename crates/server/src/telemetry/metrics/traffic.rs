@@ -76,8 +76,22 @@ struct Measurement {
 impl Metrics {
     /// Compares the totals with those of a second ago.
     pub(crate) fn measure_rates(&self, now_ms: u64) {
-        let (fetched_records, data_bytes) = (self.fetched_records(), self.data_bytes());
-        self.copy_rate.note(CopySample { at_ms: now_ms, fetched_records, data_bytes });
+        let mut copy = CopySample {
+            at_ms: now_ms,
+            data_bytes: self.data_bytes(),
+            bytes_left: Some(0),
+            ..CopySample::default()
+        };
+        for shard in &self.shards {
+            let rebuild = shard.gauges().shard.rebuild;
+            copy.read_bytes += shard.peer_bytes_in.get();
+            copy.fetched_bytes += rebuild.bytes_fetched;
+            copy.awaited_bytes += rebuild.bytes_awaited;
+            copy.slots_left += rebuild.slots_salvaging + rebuild.slots_rebuilding;
+            copy.bytes_left =
+                copy.bytes_left.zip(rebuild.bytes_left).map(|(sum, bytes)| sum.saturating_add(bytes));
+        }
+        self.copy_rate.note(copy);
         let mut totals = Rates::default();
         for shard in &self.shards {
             let commands = shard.commands.iter();
