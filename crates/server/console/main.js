@@ -22,69 +22,69 @@ const monitor = { role: "monitor", may: (/** @type {WhoAmI} */ me) => me.may.clu
 
 /** @type {Page} */
 const NAMESPACES = {
-  id: "namespaces",
-  title: "Namespaces",
-  question: "Which team loads the cluster?",
-  view: namespacesPage,
-  role: "monitor",
-  may: (me) => me.may.namespaces,
+	id: "namespaces",
+	title: "Namespaces",
+	question: "Which team loads the cluster?",
+	view: namespacesPage,
+	role: "monitor",
+	may: (me) => me.may.namespaces,
 };
 
 /** @type {Page[]} */
 const PAGES = [
-  {
-    id: "overview",
-    title: "Overview",
-    question: "Is the cluster well, and may I stop a server?",
-    view: overviewPage,
-    ...monitor,
-  },
-  { id: "servers", title: "Servers", question: "Which server is the trouble?", view: serversPage, ...monitor },
-  { id: "ring", title: "Ring", question: "Where is the data, and how far is the change?", view: ringPage, ...monitor },
-  {
-    id: "keys",
-    title: "Keys",
-    question: "What is stored, and which keys are hot, large or in conflict?",
-    view: keysPage,
-    role: "read",
-    may: (me) => me.may.keys,
-  },
-  NAMESPACES,
-  {
-    id: "access",
-    title: "Admin",
-    question: "Who may do what, what is set, and what was slow?",
-    view: accessPage,
-    role: "admin",
-    may: mayOpenAccess,
-  },
+	{
+		id: "overview",
+		title: "Overview",
+		question: "Is the cluster well, and may I stop a server?",
+		view: overviewPage,
+		...monitor,
+	},
+	{ id: "servers", title: "Servers", question: "Which server is the trouble?", view: serversPage, ...monitor },
+	{ id: "ring", title: "Ring", question: "Where is the data, and how far is the change?", view: ringPage, ...monitor },
+	{
+		id: "keys",
+		title: "Keys",
+		question: "What is stored, and which keys are hot, large or in conflict?",
+		view: keysPage,
+		role: "read",
+		may: (me) => me.may.keys,
+	},
+	NAMESPACES,
+	{
+		id: "access",
+		title: "Admin",
+		question: "Who may do what, what is set, and what was slow?",
+		view: accessPage,
+		role: "admin",
+		may: mayOpenAccess,
+	},
 ];
 
 /** For the user of a namespace. @type {Page[]} */
 const TEAM_PAGES = [
-  { ...NAMESPACES, title: "Namespace", question: "How large and how busy is it?", view: ownNamespacePage, role: "read" },
-  ...PAGES.filter(({ id }) => id === "keys"),
+	{ ...NAMESPACES, title: "Namespace", question: "How large and how busy is it?", view: ownNamespacePage, role: "read" },
+	...PAGES.filter(({ id }) => id === "keys"),
 ];
 
 function view() {
-  const session = live("session");
-  const me = session.data;
-  const pages = me?.namespace ? TEAM_PAGES : PAGES;
-  const page = pages.find(({ id }) => id === route().page) ?? pages.find(({ may }) => me && may(me)) ?? pages[0];
-  const isRefused = session.failure?.status === 401;
-  const needsLogin = isRefused || route().page === "login";
-  // A password that has stopped working is not sent again.
-  if (isRefused) logOut();
-  if (!me || needsLogin || page.id !== "keys") dropScan();
-  document.title = `${needsLogin ? "Log in" : page.title} · Clockwise`;
-  if (needsLogin) return loginPage(!isRefused);
-  if (!me)
-    return h(
-      "main.login",
-      when(session, () => null),
-    );
-  const refusal = h("div.card", forbidden("This page needs the rights of the role ", h("code", page.role), "."));
-  return shell(pages, page, me, page.may(me) ? page.view(me) : refusal);
+	const session = live("session");
+	const me = session.data;
+	const pages = me?.namespace ? TEAM_PAGES : PAGES;
+	const page = pages.find(({ id }) => id === route().page) ?? pages.find(({ may }) => me && may(me)) ?? pages[0];
+	const isRefused = session.failure?.status === 401;
+	const needsLogin = isRefused || route().page === "login";
+	// A password that has stopped working is not sent again.
+	if (isRefused) logOut();
+	if (!me || needsLogin || page.id !== "keys") dropScan();
+	document.title = `${needsLogin ? "Log in" : page.title} · Clockwise`;
+	if (needsLogin) return loginPage(!isRefused);
+	if (!me)
+		return h(
+			"main.login",
+			when(session, () => null),
+		);
+	const refusal = h("div.card", forbidden("This page needs the rights of the role ", h("code", page.role), "."));
+	return shell(pages, page, me, page.may(me) ? page.view(me) : refusal);
 }
 
 const root = /** @type {HTMLElement} */ (document.getElementById("console"));
@@ -92,15 +92,15 @@ const root = /** @type {HTMLElement} */ (document.getElementById("console"));
 let place = "";
 
 drawWith(() => {
-  patch(root, [view()]);
-  dropUnused();
-  const { page, parameters } = route();
-  const next = [page, page === "servers" && parameters.server, parameters.in].join();
-  if (place && next !== place) {
-    scrollTo(0, 0);
-    // The link that was followed may be gone.
-    if (document.activeElement === document.body) root.querySelector("main")?.focus({ preventScroll: true });
-  }
-  place = next;
+	patch(root, [view()]);
+	dropUnused();
+	const { page, parameters } = route();
+	const next = [page, page === "servers" && parameters.server, parameters.in].join();
+	if (place && next !== place) {
+		scrollTo(0, 0);
+		// The link that was followed may be gone.
+		if (document.activeElement === document.body) root.querySelector("main")?.focus({ preventScroll: true });
+	}
+	place = next;
 });
 addEventListener("hashchange", redraw);

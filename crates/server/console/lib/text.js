@@ -1,57 +1,70 @@
 // Users' bytes as text that can be read, and as words for a shell.
 
-/** Characters that cannot be seen, or that change the direction of the text around them. */
-const HIDDEN = /[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu;
+/** What cannot be seen or changes the direction of the text around it, and a backslash that would pass for an escape. */
+const HIDDEN = /[\p{Cc}\p{Cf}\p{Cs}\p{Zl}\p{Zp}]|\\(?=x[\da-f]{2})/giu;
+/** What would let two names look alike. The empty name is shown as `""`. */
+const UNCLEAR = /^ | $|^"(?="$)|(?! )[\p{C}\p{Z}\p{DI}]/gu;
+/** A byte that is not UTF-8 is kept as a lone surrogate, this far above its value. */
+const RAW = 0xdc00;
 
 /** @param {string} text */
 export function isBase64(text) {
-  return /^([A-Za-z\d+/]{4})*([A-Za-z\d+/]{2}==|[A-Za-z\d+/]{3}=)?$/.test(text);
+	return /^([A-Za-z\d+/]{4})*([A-Za-z\d+/]{2}==|[A-Za-z\d+/]{3}=)?$/.test(text);
 }
 
 /** @param {string} base64 */
 export function fromBase64(base64) {
-  return Uint8Array.from(atob(base64), (character) => character.charCodeAt(0));
+	return Uint8Array.from(atob(base64), (character) => character.charCodeAt(0));
 }
 
-/** Null if the bytes are not UTF-8. @param {Uint8Array} bytes */
+/** Text for `visible`. Bytes that are cut may end inside a character. @param {Uint8Array} bytes */
 export function decode(bytes, isCut = false) {
-  try {
-    return new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(bytes, { stream: isCut });
-  } catch {
-    return null;
-  }
+	try {
+		return new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(bytes, { stream: isCut });
+	} catch {
+		return Array.from(bytes, (byte) => String.fromCharCode(byte < 128 ? byte : RAW + byte)).join("");
+	}
 }
 
-/** @param {number} byte */
-function hex(byte) {
-  return `\\x${byte.toString(16).padStart(2, "0")}`;
+/** @param {string} text */
+function encode(text) {
+	return [...new TextEncoder().encode(text)];
 }
 
-/** Printable ASCII stays, except for `also`; other bytes become `\xNN`. @param {Uint8Array} bytes */
-function escaped(bytes, also = "\\") {
-  const stays = (/** @type {number} */ byte) => byte >= 32 && byte < 127 && !also.includes(String.fromCharCode(byte));
-  return Array.from(bytes, (byte) => (stays(byte) ? String.fromCharCode(byte) : hex(byte))).join("");
+/** `\xNN` for each byte. @param {string} character */
+function escaped(character) {
+	const bytes = character.isWellFormed() ? encode(character) : [character.charCodeAt(0) & 255];
+	return bytes.map((byte) => `\\x${byte.toString(16).padStart(2, "0")}`).join("");
 }
 
-/** Text with its hidden characters written as `\xNN`, except those in `kept`. @param {string} text */
+/** Text with its hidden characters escaped, except those in `kept`. @param {string} text */
 export function visible(text, kept = "") {
-  return text.replace(HIDDEN, (hidden) => (kept.includes(hidden) ? hidden : escaped(new TextEncoder().encode(hidden))));
+	return text.replace(HIDDEN, (hidden) => (kept.includes(hidden) ? hidden : escaped(hidden)));
 }
 
-/** The name of a key, on one line. @param {string} base64 */
+/** The name of a key, on one line and unlike every other. @param {string} base64 */
 export function keyText(base64) {
-  const bytes = fromBase64(base64);
-  return visible(decode(bytes) ?? escaped(bytes)) || '""';
+	return valueText(base64).replaceAll("\\", "\\\\").replace(UNCLEAR, escaped) || '""';
 }
 
-/** A value, for `visible`. One that is cut may end inside a character. @param {string} base64 @param {boolean} isCut */
-export function valueText(base64, isCut) {
-  const bytes = fromBase64(base64);
-  return decode(bytes, isCut) ?? escaped(bytes);
+/** The bytes of a pattern that is written as `keyText` writes names. @param {string} text */
+export function patternBytes(text) {
+	const part = (/** @type {string} */ it) => (/^\\x../.test(it) ? [...encode("\\"), Number(`0${it.slice(1)}`)] : encode(it));
+	return Uint8Array.from(text === '""' ? [] : (text.match(/\\x[\da-fA-F]{2}|\\[^x]|./gsu) ?? []).flatMap(part));
+}
+
+/** @param {string} base64 */
+export function valueText(base64, isCut = false) {
+	return decode(fromBase64(base64), isCut);
+}
+
+/** `clockwise` takes only UTF-8, and no argument of a program can hold a zero byte. @param {string} text */
+export function isArgument(text) {
+	return text.isWellFormed() && !text.includes("\0");
 }
 
 /** One word for bash or zsh that stands for exactly this text. @param {string} text */
 export function quoted(text) {
-  if (text !== visible(text)) return `$'${escaped(new TextEncoder().encode(text), "\\'!")}'`;
-  return /^[\w@%+:,./-][\w@%+=:,./-]*$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
+	if (text !== visible(text)) return `$'${text.replace(/[^ -~]|[\\'!]/gu, escaped)}'`;
+	return /^[\w@%+:,./-][\w@%+=:,./-]*$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
 }

@@ -11,14 +11,14 @@ dataset.theme = storage("localStorage")?.getItem(THEME) ?? "";
 system.addEventListener("change", redraw);
 
 export function isDark() {
-  return dataset.theme ? dataset.theme === "dark" : system.matches;
+	return dataset.theme ? dataset.theme === "dark" : system.matches;
 }
 
 /** A switch back to the system's theme follows the system again. */
 export function switchTheme() {
-  const dark = !isDark();
-  const theme = dark ? "dark" : "light";
-  dataset.theme = dark === system.matches ? "" : theme;
-  storage("localStorage")?.setItem(THEME, dataset.theme);
-  redraw();
+	const dark = !isDark();
+	const theme = dark ? "dark" : "light";
+	dataset.theme = dark === system.matches ? "" : theme;
+	storage("localStorage")?.setItem(THEME, dataset.theme);
+	redraw();
 }

@@ -31,10 +31,12 @@ impl Browser {
     }
 
     pub(super) fn step(&mut self, name: &str) {
+        // A step may have passed before.
+        let (line, before) = (format!("passed {name}\n"), self.0.out().len());
+        let has_passed = |browser: &Process| browser.out()[before..].contains(&line);
         self.0.tell(name);
-        let passed = format!("passed {name}\n");
-        eventually(name, STEP_LIMIT, || !self.0.is_running() || self.0.out().contains(&passed));
-        assert!(self.0.out().contains(&passed), "the step {name} has failed:\n{}", self.0.err());
+        eventually(name, STEP_LIMIT, || !self.0.is_running() || has_passed(&self.0));
+        assert!(has_passed(&self.0), "the step {name} has failed:\n{}", self.0.err());
     }
 
     pub(super) fn finish(mut self) {

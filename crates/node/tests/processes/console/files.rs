@@ -55,12 +55,12 @@ fn every_file_is_served_under_a_strict_policy_and_all_are_small() {
 }
 
 #[test]
-fn only_browsers_are_led_to_the_console_and_only_under_the_servers_own_names() {
+fn the_root_leads_to_the_console_which_answers_only_under_the_servers_own_names() {
     let cluster = TestCluster::ready(1, &[]);
     let browser = "text/html,application/xhtml+xml,*/*;q=0.8";
     for (path, host, accept, status, part) in [
         ("/", "localhost", browser, 303, "ui"),
-        ("/", "localhost", "*/*", 404, "there is nothing at /"),
+        ("/", "localhost", "*/*", 303, "ui"),
         ("/ui/", "localhost", browser, 303, "../ui"),
         ("/ui/missing.js", "localhost", browser, 404, "not_found"),
         ("/ui", "elsewhere.example", browser, 403, "host_not_allowed"),

@@ -2,6 +2,11 @@
 
 mod browser;
 mod files;
+mod fronts;
+mod names;
+mod outages;
+mod time_left;
+mod unfit;
 
 use super::harness::{
     Pipe, TestCluster, add_namespace, eventually, finish, lock_interfaces, namespace_password, ok,
@@ -17,6 +22,7 @@ const MARKUP: &str = r#"<b/id="injected">'&amp;</b><img/src=x>"#;
 const HOT_KEY: &str = "-$(echo a) `echo b` it's <script>alert(1)</script>";
 const ROLES: [&str; 5] = ["read", "write", "monitor", "backup", "admin"];
 const PASSWORD: &str = "pass:wörd of the test";
+const FLAGS: [&str; 4] = ["--durability", "periodic", "--timeout-ms", "10000"];
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// One cluster and one browser for all steps, because their starts cost most. `steps.js` has the checks.
@@ -24,12 +30,12 @@ const PATIENCE: Duration = Duration::from_secs(60);
 #[ignore = "long: needs Chromium and playwright-core"]
 fn the_console_shows_a_cluster_through_a_failure_and_a_join() {
     let _interfaces = lock_interfaces();
-    let mut cluster = TestCluster::planned(5, 1, &["--durability", "periodic", "--timeout-ms", "10000"]);
+    let mut cluster = TestCluster::planned(5, 1, &FLAGS);
     let facts = json!({
-        "url": format!("http://{}", cluster.http(0)), "markup": MARKUP, "hotKey": HOT_KEY, "password": PASSWORD,
+        "markup": MARKUP, "hotKey": HOT_KEY, "password": PASSWORD,
     });
     let test = "the_console_shows_a_cluster_through_a_failure_and_a_join";
-    let Some(mut browser) = Browser::start(test, cluster.folder.path(), &facts) else { return };
+    let Some(mut browser) = browse(test, &cluster, facts) else { return };
 
     cluster.servers.truncate(4);
     cluster.start(0, &["--rack", MARKUP, "--slowlog-log-slower-than", "0", "--slowlog-max-len", "8"]);
@@ -80,10 +86,10 @@ fn the_console_shows_a_cluster_through_a_failure_and_a_join() {
 #[ignore = "long: needs Chromium and playwright-core"]
 fn the_console_shows_prefixes_pages_and_json() {
     let _interfaces = lock_interfaces();
-    let cluster = TestCluster::ready(1, &["--durability", "periodic", "--timeout-ms", "10000"]);
-    let facts = json!({ "url": format!("http://{}", cluster.http(0)), "markup": MARKUP });
+    let cluster = TestCluster::ready(1, &FLAGS);
+    let facts = json!({ "markup": MARKUP });
     let test = "the_console_shows_prefixes_pages_and_json";
-    let Some(mut browser) = Browser::start(test, cluster.folder.path(), &facts) else { return };
+    let Some(mut browser) = browse(test, &cluster, facts) else { return };
     let mut tenant = add_namespace(cluster.plain(0), "app");
     let call = |words: &[&str]| assert!(!matches!(cluster.call_when_able(0, words), Reply::Error(_)));
     (0..20).for_each(|at| call(&["SET", &format!("user:{at}:name"), "Grace"]));
@@ -114,13 +120,13 @@ fn the_console_shows_prefixes_pages_and_json() {
 #[ignore = "long: needs Chromium and playwright-core"]
 fn a_team_sees_its_own_keys_and_figures_and_a_monitor_all_figures() {
     let _interfaces = lock_interfaces();
-    let cluster = TestCluster::ready(1, &["--durability", "periodic", "--timeout-ms", "10000"]);
+    let cluster = TestCluster::ready(1, &FLAGS);
     let facts = json!({
-        "url": format!("http://{}", cluster.http(0)), "markup": MARKUP, "hotKey": HOT_KEY, "password": PASSWORD,
+        "markup": MARKUP, "hotKey": HOT_KEY, "password": PASSWORD,
         "teamPassword": namespace_password("shop"),
     });
     let test = "a_team_sees_its_own_keys_and_figures_and_a_monitor_all_figures";
-    let Some(mut browser) = Browser::start(test, cluster.folder.path(), &facts) else { return };
+    let Some(mut browser) = browse(test, &cluster, facts) else { return };
     for name in ["shop", "foreign"] {
         assert_eq!(
             add_namespace(cluster.plain(0), name).text(&format!("HSET {name}:1 {name} {MARKUP}")),
@@ -135,6 +141,12 @@ fn a_team_sees_its_own_keys_and_figures_and_a_monitor_all_figures() {
     browser.step("allTeams");
     with_hot_key(&mut client, || browser.step("ownTeam"));
     browser.finish();
+}
+
+/// A browser for the console of the first server. `None` if a tool is missing.
+fn browse(test: &str, cluster: &TestCluster, mut facts: Value) -> Option<Browser> {
+    facts["url"] = format!("http://{}", cluster.http(0)).into();
+    Browser::start(test, cluster.folder.path(), &facts)
 }
 
 fn status(cluster: &TestCluster, server: usize) -> Value {
@@ -167,23 +179,31 @@ fn write_keys(cluster: &TestCluster) {
     ] {
         assert!(matches!(cluster.call_when_able(0, words), Reply::Integer(_)));
     }
-    // Two writes with the context of a missing key are concurrent.
-    let key = format!("conflict:{MARKUP}");
-    let read = finish(["get", &key, "--json", "--server", &cluster.cluster(0).to_string()]).json();
+    write_siblings(cluster, &format!("conflict:{MARKUP}"), MARKUP);
+}
+
+/// Two writes with the context of a missing key are concurrent.
+fn write_siblings(cluster: &TestCluster, key: &str, suffix: &str) {
+    let read = finish(["get", key, "--json", "--server", &cluster.cluster(0).to_string()]).json();
     for value in ["first", "second"] {
         let context = format!("--context={}", read["context"].as_str().unwrap());
-        operate(cluster, &["put", &key, &format!("{value} {MARKUP}"), &context]);
+        operate(cluster, &["put", key, &format!("{value} {suffix}"), &context]);
     }
 }
 
 /// Reads the hot key again and again while `work` runs.
 fn with_hot_key(client: &mut Pipe, work: impl FnOnce() + Send) {
+    with_load(client, &[b"GET", HOT_KEY.as_bytes()], work);
+}
+
+/// Sends a command again and again while `work` runs.
+fn with_load(client: &mut Pipe, command: &[&[u8]], work: impl FnOnce() + Send) {
     thread::scope(|scope| {
         let worker = scope.spawn(work);
-        let reads = vec![vec![&b"GET"[..], HOT_KEY.as_bytes()]; 64];
+        let commands = vec![command.to_vec(); 64];
         while !worker.is_finished() {
-            client.send(&reads).unwrap();
-            reads.iter().for_each(|_| drop(client.receive().unwrap()));
+            client.send(&commands).unwrap();
+            commands.iter().for_each(|_| drop(client.receive().unwrap()));
             thread::sleep(Duration::from_millis(200));
         }
     });

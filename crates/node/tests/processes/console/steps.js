@@ -1,13 +1,9 @@
 // What the console must show in each state of the cluster. `mod.rs` brings these states about, in this order.
 
 const assert = require("node:assert/strict");
+const { keyPlace } = require("./tab.js");
 
 /** @typedef {InstanceType<typeof import("./tab.js").Tab>} Tab */
-
-/** The details of a key. @param {string} key */
-function keyPlace(key) {
-  return `keys?in=0&key=${encodeURIComponent(Buffer.from(key).toString("base64"))}`;
-}
 
 /** Opens the pages whose contents do not depend on the state of the cluster. @param {Tab} tab @param {string} state */
 async function keysAndAccess(tab, state) {
@@ -122,8 +118,8 @@ async function keys(tab) {
 async function namespaces(tab) {
   const { markup } = tab.facts;
   await tab.open("namespaces");
-  await tab.sees("Namespaces", /app 1 \d+ B None none \S+ \S+% \S+ s\d s\d, s\d, s\d/);
-  await tab.shoot("namespaces");
+  await tab.sees("Namespaces", /app 1 \d+ B None none quorum \S+ \S+% \S+ s\d s\d, s\d, s\d/);
+  await tab.fits("namespaces");
   await tab.page.click("tbody a");
   await tab.sees("Keys that match", `${markup} Stream`, "1 key found");
   await tab.shoot("namespace keys");
@@ -138,7 +134,7 @@ async function allTeams(tab) {
   tab.expected = /status of 401/;
   await tab.load(`${tab.facts.url}/ui#/namespaces`);
   await tab.logIn("monitor", tab.facts.password);
-  await tab.sees("Namespaces", /foreign 1 \d+ B None none \S+ \S+% 0 s1 s1/, "shop Full 1");
+  await tab.sees("Namespaces", /foreign 1 \d+ B None none quorum \S+ \S+% 0 s1 s1/, "shop Full 1");
   await tab.has("tbody a", 0);
   await tab.fits("all teams");
   await tab.open("overview");
@@ -375,7 +371,7 @@ async function serverDown(tab) {
   await tab.shoot("down overview");
   await tab.open("servers");
   await tab.sees("main", /s3 ?: no answer/, /Down numbers \d+ \w+ old/, "for s3", "s3 is not reached by any other server");
-  await tab.shoot("down servers");
+  await tab.fits("down servers");
   await keysAndAccess(tab, "down");
   await tab.open("ring");
   await tab.sees("Hints", /s3 at s.* Waiting [1-9]/);

@@ -4,10 +4,15 @@ const assert = require("node:assert/strict");
 const { spawnSync } = require("node:child_process");
 const path = require("node:path");
 
-/** @typedef {{ url: string, markup: string, hotKey: string, password: string, teamPassword: string, program: string }} Facts */
+/** @typedef {Record<"url" | "markup" | "hotKey" | "password" | "teamPassword" | "pki" | "program", string>} Facts */
 
 const PATIENCE_MS = 90000;
-const SIZES = { desktop: { width: 1440, height: 900 }, phone: { width: 360, height: 740 } };
+const SIZES = {
+  desktop: { width: 1440, height: 900 },
+  laptop: { width: 1280, height: 800 },
+  tablet: { width: 1024, height: 768 },
+  phone: { width: 360, height: 740 },
+};
 
 class Tab {
   /** Errors, violations of the content security policy, dialogs, and requests that the console must not make. @type {string[]} */
@@ -16,6 +21,8 @@ class Tab {
   expected = null;
   /** Chromium ends open requests when an interface of the machine changes, as in tests with network namespaces. */
   networkChanges = 0;
+  /** What the user has exported for copied commands. @type {Record<string, string>} */
+  variables = {};
 
   /** @param {import("playwright-core").Page} page @param {Facts} facts */
   constructor(page, facts) {
@@ -108,6 +115,14 @@ class Tab {
     });
   }
 
+  /** Logs in as a user whose password copied commands get too. @param {string} user @param {string} password */
+  async become(user, password) {
+    await this.open("login");
+    await this.logIn(user, password);
+    await this.sees(".user", new RegExp(`^${user} `));
+    this.variables.CLOCKWISE_PASSWORD = password;
+  }
+
   /** Sends the form, again if the server was too slow to decide. @param {string} user @param {string} password */
   async logIn(user, password) {
     await this.page.fill("[name=user]", user);
@@ -136,6 +151,7 @@ class Tab {
     await this.until(`the success of ${line}`, async () => {
       const { status, stdout, stderr } = spawnSync("bash", ["-c", script, this.facts.program], {
         encoding: "utf8",
+        env: { ...process.env, ...this.variables },
         input,
         maxBuffer: 2 ** 24,
       });
@@ -160,17 +176,24 @@ class Tab {
     });
   }
 
-  /** Checks that the present page fits a phone, and takes screenshots in both themes. @param {string} name */
+  /** Checks that the present page fits screens down to a phone, and takes screenshots in both themes. @param {string} name */
   async fits(name) {
     await this.shoot(name);
     await this.page.emulateMedia({ colorScheme: "dark" });
     await this.shoot(`${name} dark`);
     await this.page.emulateMedia({ colorScheme: "light" });
-    await this.resize("phone");
-    await this.shoot(`${name} phone`);
-    assert.deepEqual(await this.tooWide(), [], name);
+    for (const size of /** @type {const} */ (["laptop", "tablet", "phone"])) {
+      await this.resize(size);
+      await this.shoot(`${name} ${size}`);
+      assert.deepEqual(await this.tooWide(), [], `${name} on a ${size}`);
+    }
     await this.resize("desktop");
   }
 }
 
-module.exports = { Tab };
+/** The details of a key. @param {string} key */
+function keyPlace(key) {
+  return `keys?in=0&key=${encodeURIComponent(Buffer.from(key).toString("base64"))}`;
+}
+
+module.exports = { keyPlace, Tab };
