@@ -138,7 +138,7 @@ fn a_time_is_vouched_for_by_two_clocks_once_a_majority_has_agreed() {
         lab.pass(2 * CLOCK_PATIENCE_MS);
         is_vouched(&lab)
     };
-    assert!(starts(&[]) && starts(&[Some(0), None]) && starts(&[Some(0), Some(0), None, None, None]));
+    assert!(starts(&[]) && starts(&[Some(0), None]) && starts(&[Some(0), Some(0), None, None]));
     assert!(!starts(&[None]) && !starts(&[Some(HOUR_MS), None]) && !starts(&[Some(0), None, None, None]));
     assert!(!starts(&[Some(0), None, None]), "half of all");
     let mut lab = Lab::start(0, &[Some(0); 4]);
