@@ -309,20 +309,16 @@ impl Cell {
                 self.change_hidden(slot, |counts| counts.clone_from(hidden));
                 self.live[place(slot)] = live as i64;
                 self.trees.set_exact(place(slot), sums);
-                self.active.touch(lsn);
             }
             Mutation::Resize(database, bytes) => {
                 self.change_hidden(slot, |counts| counts.resize(database, bytes));
-                self.active.touch(lsn);
             }
             Mutation::Ranges(ranges) => {
                 self.trees.set_ranges(place(slot), ranges.cloned().map(Arc::new));
-                self.active.touch(lsn);
             }
             Mutation::SlotMeta(slot_meta) => {
                 assert!(slot_meta.len() <= SLOT_META_BYTES, "the metadata of a slot is short");
                 self.slot_meta.insert(place(slot), Bytes::copy_from_slice(slot_meta));
-                self.active.touch(lsn);
             }
             Mutation::DropSlot => {
                 self.active.drop_slot(slot, lsn);

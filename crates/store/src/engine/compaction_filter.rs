@@ -36,7 +36,6 @@ impl CompactionFilters {
     /// `begun` must be the position of the cell's last change, and the caller must close its memtable.
     pub(super) fn start(&mut self, slot: Slot, filter: CompactionFilter, begun: Lsn, cell: &mut Cell) {
         cell.trees.mark_stale(place(slot));
-        cell.active.touch(begun);
         self.0.retain(|it| it.slot != slot);
         self.0.push(SlotFilter { slot, filter, begun, filtered_from: None });
     }

@@ -139,6 +139,8 @@ impl Storage for Engine {
                 self.fresh_drops = Some((self.fresh_drops.map_or(lsn, |(first, _)| first), lsn));
             }
         }
+        // The log keeps a segment until a flush has covered each position in it, also one that has left no entry.
+        cell.active.touch(lsn);
         self.memtables.changed(cell, before);
         self.memtables.fit(&mut self.cells);
         lsn

@@ -97,6 +97,18 @@ fn what_tombstones_replace_is_erased_only_while_gc_is_held_up() {
 }
 
 #[test]
+fn asking_for_an_erasure_does_not_keep_the_log() {
+    let options = Options { memtable_bytes: 1 << 20, ..small(1) };
+    let (disk, mut server) = Server::on_empty_disk(&options);
+    for (text, live) in [("secret", 1), ("public", 0)] {
+        server.apply(&Op { slot: slot(0), changes: vec![Change::Put(name("key", 0), text.into(), live)] });
+    }
+    server.engine(slot(0)).erase_replaced(slot(0));
+    turn_over(&mut server);
+    assert_eq!(files_with(&disk, &["secret"]), [""; 0]);
+}
+
+#[test]
 fn a_table_without_forgotten_keys_stays_as_it_is() {
     let disk = SimDisk::new(1);
     let mut server = Server::open(Arc::new(disk), &small(1)).expect("an empty disk opens");
