@@ -93,7 +93,8 @@ impl Questions {
         if !transfers::may_ask_beside(expected_bytes, cx) || cx.store.admits() == Err(Refusal::Backlog) {
             return Err(Throttle::Budget);
         }
-        let is_limited = !cx.may_fetch_from(fetch.peer) || is_move(fetch, cx) && !moves.allows();
+        let is_limited =
+            obeys_dc_limit(fetch) && !cx.may_fetch_from(fetch.peer) || is_move(fetch, cx) && !moves.allows();
         if is_limited { Err(Throttle::RateLimit) } else { Ok(()) }
     }
 
@@ -144,7 +145,9 @@ impl Questions {
         let fetch = cx.replica.questions.close(id, from)?;
         let listed = if let Answer::Page(page) = answer { page.digests.len() } else { 0 };
         transfers::charge_page(bytes + listed * LISTED_KEY_BYTES, cx);
-        cx.fetched(from, bytes);
+        if obeys_dc_limit(fetch) {
+            cx.fetched(from, bytes);
+        }
         if is_move(fetch, cx) {
             cx.replica.questions.moves.spend(bytes);
         }
@@ -195,6 +198,12 @@ impl Questions {
         };
         overdue.into_iter().filter_map(close).collect()
     }
+}
+
+/// GC frees space, and a catch-up ends the stage in which writes need two quorums. Neither is charged, because their debt could grow
+/// without end and stop all other repair.
+fn obeys_dc_limit(fetch: FetchId) -> bool {
+    !matches!(fetch.asker, Asker::Round | Asker::CatchUp)
 }
 
 fn is_move(fetch: FetchId, cx: &Context<'_>) -> bool {
