@@ -6,7 +6,7 @@ use crate::{
     limits::CELLS,
     local::replica::{Context, ShardEnv},
     membership::fitness::{Askers, BacklogWatch, DiskWaits, DiskWatch, Holds, RebuildProgress, WaitWatch},
-    protocol::message::{Body, Fitness, FitnessReport, SelfReport},
+    protocol::message::{Asker, Body, Fitness, FitnessReport, SelfReport},
     protocol::outbox::Outbox,
     records::slot::Slot,
     records::storage::{Refusal, SpaceUse, Storage},
@@ -171,6 +171,9 @@ impl Shard {
 
     fn judge_links(&mut self, now: Now) {
         let (is_serving, holds) = (self.is_serving(now), &mut self.machines.judge.holds);
+        if self.env.replica.questions.awaited_bytes(Asker::Rebuild) > 0 {
+            self.env.liveness.loss.note_busy(now.mono_ms);
+        }
         if self.env.liveness.loss.tick(is_serving, holds.has(Fitness::PacketLoss), now.mono_ms) {
             holds.renew(Fitness::PacketLoss);
         }

@@ -1,7 +1,8 @@
 //! Whether a shard's links lose packets.
 //!
 //! TCP hides a loss, but a retransmission takes 200 ms or more. So a lossy link has *spikes*: an answer to a ping is much later
-//! than the one before. A long queue delays all answers, and an outage makes only one spike. A busy thread does make spikes, but knows so.
+//! than the one before. A long queue delays all answers, and an outage makes only one spike. A busy thread does make spikes, and so
+//! does a copy that fills the link, but the shard knows of both.
 
 use super::IDLE_TICK_MS;
 use crate::base::{ids::MemberNumber, small_map::SmallMap};
@@ -18,7 +19,7 @@ const SPIKES_MS: u64 = 15_000;
 const RECENT_MS: u64 = 5_000;
 /// A tick that is so late shows that the thread is busy.
 const LATE_TICK_MS: u64 = 80;
-/// For so long a busy thread explains late answers.
+/// For so long a busy thread or link explains late answers.
 const BUSY_MS: u64 = 1_000;
 
 #[derive(Debug, Default)]
@@ -46,7 +47,7 @@ impl LossWatch {
     /// Time passed. Returns whether the shard loses packets.
     pub(crate) fn tick(&mut self, is_serving: bool, is_held: bool, now_ms: u64) -> bool {
         if self.is_tick_late(now_ms) {
-            self.busy_until_ms = now_ms + BUSY_MS;
+            self.note_busy(now_ms);
         }
         self.tick_late_ms = Some(now_ms + LATE_TICK_MS + if is_serving { 0 } else { IDLE_TICK_MS });
         let until_ms = |link: &LinkDelays| match is_held {
@@ -54,6 +55,11 @@ impl LossWatch {
             false => link.unexplained_until_ms.min(link.spikes_until_ms[0]),
         };
         self.most_links(until_ms, now_ms)
+    }
+
+    /// The shard's own work may delay answers.
+    pub(crate) fn note_busy(&mut self, now_ms: u64) {
+        self.busy_until_ms = now_ms + BUSY_MS;
     }
 
     /// Whether this shard's answers may be late for a reason at its own end.
@@ -125,5 +131,20 @@ mod tests {
         assert!(!finds_loss([lossy; 2], true, false), "this shard is busy");
         assert!(!finds_loss([lossy; 2], false, true), "the peers are busy");
         assert!(!finds_loss([&[0, 90, 200, 320, 200, 90]; 2], false, false), "queues grow and shrink");
+    }
+
+    #[test]
+    fn spikes_count_only_after_a_copy_has_ended() {
+        let (mut watch, copy_ends_ms) = (LossWatch::default(), 20_000);
+        let found_ms = (0..200).map(|ping| ping * 250).find(|&now_ms| {
+            if now_ms < copy_ends_ms {
+                watch.note_busy(now_ms);
+            }
+            for peer in [1, 2].map(MemberNumber) {
+                watch.answered(peer, now_ms % 500, false, now_ms);
+            }
+            watch.tick(false, false, now_ms)
+        });
+        assert!(found_ms > Some(copy_ends_ms + BUSY_MS), "{found_ms:?}");
     }
 }
