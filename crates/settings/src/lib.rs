@@ -44,6 +44,7 @@ pub use filter::parse_filter;
 pub use from_redis::redis_advice;
 pub use load::{Flags, listen_of_environment, load};
 pub use machine::{memory_bytes as machine_memory_bytes, millicores as machine_millicores};
+pub use memory::is_memory_scarce;
 pub use run_time::standard_name;
 pub use size::{ByteSize, DiskReserve};
 pub use text::{decode_text, outer_space_warning, read_text};

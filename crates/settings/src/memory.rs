@@ -16,6 +16,11 @@ const AMPLE_MIB: usize = 1_024;
 pub(super) static DEFAULTS: LazyLock<Budgets> =
     LazyLock::new(|| Budgets::within(machine::memory_bytes().unwrap_or(u64::MAX)));
 
+/// Whether this machine or container has too little memory for the usual defaults.
+pub fn is_memory_scarce() -> bool {
+    DEFAULTS.data_bytes < DATA_BYTES
+}
+
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Budgets {
     pub(super) data_bytes: usize,

@@ -13,19 +13,22 @@ use std::{
 
 /// The variable that glibc reads, and the number of heaps.
 const ARENAS: (&str, &str) = ("MALLOC_ARENA_MAX", "2");
+/// Where memory is scarce, a block of this size gets a mapping of its own, so that it leaves no gap in a heap.
+const MAPPED_BLOCKS: (&str, &str) = ("MALLOC_MMAP_THRESHOLD_", "1048576");
 /// Holds the id of a process that has already executed itself again, to prevent an endless loop. For a program with
 /// more rights than its user, for example by a file capability, the system removes glibc's variable from the
 /// environment, but keeps this one.
 const REEXECUTED_PID: &str = "CLOCKWISE_BEGUN_ANEW";
 
-/// Executes this process again with the number of heaps set, unless the user has chosen a number. It stays the same
+/// Executes this process again with the variables that the user has not set. It stays the same
 /// process, with the same arguments. Must be called before anything else is done.
 ///
-/// Returns the reason if the number could not be set and the process can go on without it. An error means that the
+/// Returns the reason if they could not be set and the process can go on without them. An error means that the
 /// process must exit.
 pub fn limit() -> Result<Option<&'static str>, String> {
-    let (name, number) = ARENAS;
-    if !cfg!(target_env = "gnu") || env::var_os(name).is_some() {
+    let wanted = [Some(ARENAS), crate::settings::is_memory_scarce().then_some(MAPPED_BLOCKS)];
+    let missing = Vec::from_iter(wanted.into_iter().flatten().filter(|it| env::var_os(it.0).is_none()));
+    if !cfg!(target_env = "gnu") || missing.is_empty() {
         return Ok(None);
     }
     let own = process::id().to_string();
@@ -38,11 +41,12 @@ pub fn limit() -> Result<Option<&'static str>, String> {
     let Ok(program) = env::current_exe() else { return Ok(None) };
     let mut arguments = env::args_os();
     let called = arguments.next().unwrap_or_else(|| program.clone().into());
+    let settings = Vec::from_iter(missing.iter().map(|(name, value)| format!("{name}={value}"))).join(" ");
     let error =
-        Command::new(&program).arg0(called).args(arguments).env(name, number).env(REEXECUTED_PID, own).exec();
+        Command::new(&program).arg0(called).args(arguments).envs(missing).env(REEXECUTED_PID, own).exec();
     // The failed `exec` has changed the signal handling of this process, so the process must exit.
     Err(format!(
-        "cannot run {} again to set {name}: {error}. Start it with {name}={number} in its environment",
+        "cannot run {} again: {error}. Start it with {settings} in its environment",
         program.display()
     ))
 }
