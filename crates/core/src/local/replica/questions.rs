@@ -8,7 +8,7 @@ use crate::{
     Knob,
     base::{ids::MemberNumber, rate_limit::RateLimit, small_map::SmallMap},
     knob,
-    limits::{ANSWER_PATIENCE_MS, EXCHANGE_BYTES, LISTED_KEY_BYTES, PULL_WINDOW_BYTES},
+    limits::{ANSWER_PATIENCE_MS, EXCHANGE_BYTES, PULL_WINDOW_BYTES},
     membership::layout_log::Stage,
     protocol::message::{Answer, Asker, Body, Exchange, Fitness, Question, QuestionId},
     protocol::task::FetchId,
@@ -81,16 +81,21 @@ pub(crate) struct Questions {
 impl Questions {
     /// Whether another question may be asked. If not, the caller tries again after an answer or a tick.
     pub(crate) fn admit(fetch: FetchId, cx: &Context<'_>) -> Result<(), Throttle> {
-        let Questions { links, moves, .. } = &cx.replica.questions;
-        if links.get(&fetch.peer).is_some_and(|link| link.expected_bytes >= link.window_bytes) {
+        let Questions { open, links, moves, .. } = &cx.replica.questions;
+        // A copy refills the windows at each answer, and would keep the other askers out until it ends.
+        let has_share = || open.values().any(|it| it.fetch.asker == fetch.asker);
+        if links.get(&fetch.peer).is_some_and(|link| link.expected_bytes >= link.window_bytes) && has_share()
+        {
             return Err(Throttle::Budget);
         }
         if fetch.asker == Asker::Round {
             return Ok(());
         }
         // A long record on one link must not stop the others.
-        let expected_bytes = links.values().map(|link| link.expected_bytes.min(link.window_bytes)).sum();
-        if !transfers::may_ask_beside(expected_bytes, cx) || cx.store.admits() == Err(Refusal::Backlog) {
+        let expected_bytes: usize =
+            links.values().map(|link| link.expected_bytes.min(link.window_bytes)).sum();
+        let is_crowded = expected_bytes >= transfers::most_pending_bytes(cx) && has_share();
+        if is_crowded || !transfers::may_step(cx) || cx.store.admits() == Err(Refusal::Backlog) {
             return Err(Throttle::Budget);
         }
         let is_limited =
@@ -143,8 +148,7 @@ impl Questions {
             link.window_bytes = (link.window_bytes + bytes / 4).min(PULL_WINDOW_BYTES.get());
         }
         let fetch = cx.replica.questions.close(id, from)?;
-        let listed = if let Answer::Page(page) = answer { page.digests.len() } else { 0 };
-        transfers::charge_page(bytes + listed * LISTED_KEY_BYTES, cx);
+        transfers::charge_answer(fetch.asker, answer, cx);
         if obeys_dc_limit(fetch) {
             cx.fetched(from, bytes);
         }

@@ -1,7 +1,10 @@
 //! How state machines use the [scheduler of background transfers](crate::base::transfers).
 
 use super::Context;
-use crate::limits::{EXCHANGE_BYTES, PULL_PAGE_BYTES, PULL_WINDOW_BYTES, SLOWEST_LINK_RATE};
+use crate::{
+    limits::{EXCHANGE_BYTES, LISTED_KEY_BYTES, PULL_PAGE_BYTES, PULL_WINDOW_BYTES, SLOWEST_LINK_RATE},
+    protocol::message::{Answer, Asker},
+};
 
 /// Time passed: refills the budget of transfers, and the one for fetches from other data centres.
 pub(crate) fn refill(cx: &mut Context<'_>) {
@@ -19,13 +22,8 @@ pub(crate) fn may_read_beside(pending_bytes: usize, cx: &Context<'_>) -> bool {
     cx.replica.transfers.allows(pending_bytes) && pending_bytes < most_pending_bytes(cx)
 }
 
-/// The same for a question to a peer. Open questions may exceed the budget, or a long round trip would limit the rate.
-pub(crate) fn may_ask_beside(pending_bytes: usize, cx: &Context<'_>) -> bool {
-    may_step(cx) && pending_bytes < most_pending_bytes(cx)
-}
-
 /// Pages that arrive together are handled together, while requests wait. But a link between data centres needs many in flight.
-fn most_pending_bytes(cx: &Context<'_>) -> usize {
+pub(super) fn most_pending_bytes(cx: &Context<'_>) -> usize {
     let most = PULL_WINDOW_BYTES.get() / if cx.load.serving && cx.layout.has_one_dc() { 4 } else { 1 };
     most.min(cx.replica.transfers.window_bytes())
 }
@@ -35,9 +33,12 @@ pub(crate) fn transit_ms(bytes: usize) -> u64 {
     bytes as u64 / SLOWEST_LINK_RATE
 }
 
-/// Charges an answer with this content.
-pub(crate) fn charge_page(bytes: usize, cx: &mut Context<'_>) {
-    charge(bytes + PULL_PAGE_BYTES, cx);
+/// Charges an answer that is sent or received. GC does not wait for the budget, so a charge would let it starve the other transfers.
+pub(crate) fn charge_answer(asker: Asker, answer: &Answer, cx: &mut Context<'_>) {
+    let listed = if let Answer::Page(page) = answer { page.digests.len() } else { 0 };
+    if asker != Asker::Round {
+        charge(answer.bytes() + listed * LISTED_KEY_BYTES + PULL_PAGE_BYTES, cx);
+    }
 }
 
 /// Charges bytes that were read for a peer or received from one.

@@ -10,7 +10,7 @@ use crate::{
     Knob,
     base::ids::{Lsn, MemberNumber},
     knob,
-    limits::{EXCHANGE_SUMS, LISTED_KEY_BYTES, PULLS_QUEUED, PULLS_SERVED},
+    limits::{EXCHANGE_SUMS, PULLS_QUEUED, PULLS_SERVED},
     local::replica::{Context, Partial, transfers},
     protocol::message::{Answer, Asker, Body, Declined, Exchange, Filter, ListEnd, Question, QuestionId},
     protocol::task::Task,
@@ -257,10 +257,10 @@ impl PullServer {
     }
 
     fn answer(&mut self, asked: Asked, answer: Answer, cx: &mut Context<'_>) {
-        if let Answer::Page(page) = &answer {
+        if let Answer::Page(_) = &answer {
             let bytes = answer.bytes();
             self.average_bytes = Some((3 * self.average_bytes.unwrap_or(bytes) + bytes) / 4);
-            transfers::charge_page(bytes + page.digests.len() * LISTED_KEY_BYTES, cx);
+            transfers::charge_answer(asked.asker, &answer, cx);
         }
         let has_ended = match &answer {
             Answer::Page(page) => page.end == ListEnd::Complete,

@@ -2,7 +2,11 @@
 
 use super::{Lab, set_noise};
 use clockwise_core::{
-    base::ids::MemberNumber, bug::Bug, membership::layout_log::LayoutChange, placement::layout::LayoutSpec,
+    base::ids::MemberNumber,
+    bug::Bug,
+    membership::layout_log::LayoutChange,
+    placement::layout::LayoutSpec,
+    protocol::request::{Level, Need},
     records::slot::Slot,
 };
 use clockwise_sim::{bottleneck::Bottleneck, client::ClientAnswer, profile::RunPlan, server::Stop};
@@ -59,7 +63,7 @@ fn is_done(lab: &Lab, keys: usize) -> bool {
             == keys as u64
 }
 
-fn check(transfer: Transfer, mbit: u64, keys: usize, value_bytes: usize) {
+fn cluster_for(transfer: Transfer) -> Lab {
     let (servers, replicas) =
         (3 + usize::from(transfer == Transfer::Hints), 3 - u8::from(transfer == Transfer::Move));
     let (anti_entropy, shards) = (transfer != Transfer::Hints, vec![2; servers]);
@@ -71,6 +75,17 @@ fn check(transfer: Transfer, mbit: u64, keys: usize, value_bytes: usize) {
         lab.start(server);
     }
     lab.wait_ms(4_000);
+    lab
+}
+
+fn add_a_copy(lab: &mut Lab) {
+    let wanted = LayoutSpec { replicas: 3, ..lab.world.record.layout().spec().clone() };
+    let on = lab.world.record.epoch();
+    lab.world.change_layout(0, LayoutChange::Begin { on, wanted, dead: Vec::new() }).unwrap();
+}
+
+fn check(transfer: Transfer, mbit: u64, keys: usize, value_bytes: usize) {
+    let mut lab = cluster_for(transfer);
     let was_away = matches!(transfer, Transfer::Resync | Transfer::Hints);
     if was_away {
         lab.stop(3, Stop::Kill);
@@ -88,11 +103,7 @@ fn check(transfer: Transfer, mbit: u64, keys: usize, value_bytes: usize) {
             lab.start(3);
         }
         Transfer::Resync | Transfer::Hints => lab.start(3),
-        Transfer::Move => {
-            let wanted = LayoutSpec { replicas: 3, ..lab.world.record.layout().spec().clone() };
-            let on = lab.world.record.epoch();
-            lab.world.change_layout(0, LayoutChange::Begin { on, wanted, dead: Vec::new() }).unwrap();
-        }
+        Transfer::Move => add_a_copy(&mut lab),
     }
     let (name, data_bytes) = (
         format!("{transfer:?} of {keys} × {value_bytes} at {mbit} Mbit/s"),
@@ -135,6 +146,30 @@ fn check(transfer: Transfer, mbit: u64, keys: usize, value_bytes: usize) {
 fn records_that_each_take_many_seconds_arrive_once() {
     check(Transfer::Rebuild, 2, 2, 3 << 20);
     check(Transfer::Hints, 2, 2, 3 << 20);
+}
+
+#[test]
+fn a_copy_that_fills_the_link_leaves_room_for_a_resync() {
+    let mut lab = cluster_for(Transfer::Move);
+    let layout = lab.world.record.layout();
+    let is_shared = |key: &String| {
+        [1, 3].iter().all(|owner| layout.owners(Slot::of(key.as_bytes())).contains(&MemberNumber(*owner)))
+    };
+    let missed = (0..).map(|number| format!("missed:{number}")).find(is_shared).unwrap();
+    fill(&mut lab, Transfer::Move, 1_000, 20_000);
+    lab.world.bottleneck = Some(Bottleneck::new(&[2], 250_000));
+    add_a_copy(&mut lab);
+    lab.wait_ms(3_000);
+    lab.stop(3, Stop::Kill);
+    lab.wait_ms(3_000);
+    lab.use_key(&missed);
+    lab.set(1, Level { need: Need::One, strict: true });
+    lab.start(3);
+    lab.wait_ms(40_000);
+    let units = &lab.world.servers[2].process.as_ref().unwrap().units;
+    assert!(units.iter().all(|unit| unit.shard.incomplete_slots().is_some_and(|slots| slots.len() > 0)));
+    assert!(units.iter().all(|unit| !unit.shard.awaits_resync()), "{:?}", lab.repair_figures());
+    assert_eq!(units.iter().map(|unit| unit.shard.stats().exchange.records_fetched).sum::<u64>(), 1);
 }
 
 #[test]
