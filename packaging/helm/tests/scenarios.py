@@ -94,7 +94,7 @@ def check_application_user() -> None:
 def locked():
     """TLS with client certificates, users, an encrypted backup, growth, and a new installation that finds its fourth member."""
     new_key = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2"
-    read(f"openssl req -x509 {new_key} -subj /CN=ca -keyout ca.key -out ca.crt")
+    read(f"openssl req -x509 {new_key} -subj /CN=ca -addext keyUsage=critical,keyCertSign -keyout ca.key -out ca.crt")
     names = "subjectAltName=DNS:*.clockwise-servers.default.svc.cluster.local,DNS:clockwise.default.svc.cluster.local"
     for name in ["server", "client"]:
         read(
