@@ -166,7 +166,9 @@ impl GarbageCollector {
         let has_new_bucket = last.is_some_and(|end| end > progress.overdue);
         progress.overdue = overdue;
         let now = Hlc::from_wall_ms(cx.now.wall_ms);
-        if self.candidates.has_due(slot, overdue) || self.freeing.ahead.has_due(slot, now) {
+        // The keys of an observed namespace are not freed, so the round that waits for their events keeps its candidates.
+        let awaits_events = may_succeed && ObservedSlots::of(slot, cx).is_some();
+        if !awaits_events && self.candidates.has_due(slot, overdue) || self.freeing.ahead.has_due(slot, now) {
             self.freeing.due.insert(slot);
         } else if self.may_sweep(slot, cx) {
             let aged = Hlc::from_wall_ms(overdue_ms.saturating_sub(if is_full { 0 } else { SWEEP_DELAY_MS }));
