@@ -53,9 +53,9 @@ pub fn profile_against(bug: Bug) -> Profile {
         Bug::ExpiryUndecided => Profile::DefaultsClocks,
         Bug::AllCountAsLocal => Profile::DataCentres,
         Bug::PromiseNotKept | Bug::TokenNotCompared | Bug::DecisionsNotAwaited => Profile::Decide,
-        Bug::LateChangesAnswered => Profile::AppsThree,
+        Bug::LateChangesAnswered => Profile::DefaultsRaces,
         Bug::DigestNotCompared => Profile::AppsThree,
-        Bug::ForwardsOvertake | Bug::DecidedValueDeletedPlainly => Profile::AppsFive,
+        Bug::ForwardsOvertake => Profile::AppsFive,
         Bug::DeleteAnywhere => Profile::AppsHealthy,
         _ if Bug::OF_OFFERS.contains(&bug) => Profile::DefaultsRaces,
         Bug::BatchNeedsAllOwners => Profile::BatchesThree,
@@ -98,7 +98,7 @@ pub const OF_TRANSACTIONS: [Bug; 18] = [
 
 /// Bugs that scenarios of this crate or tests of core catch step by step. Random seeds rarely produce the events that
 /// these bugs need.
-pub const BY_SCENARIO: [Bug; 22] = [
+pub const BY_SCENARIO: [Bug; 23] = [
     Bug::TimesShared,
     Bug::HintLeavesNoLines,
     Bug::HintDroppedWhenSent,
@@ -115,6 +115,7 @@ pub const BY_SCENARIO: [Bug; 22] = [
     Bug::CollectForgetsUsed,
     Bug::OldSessionAccepted,
     Bug::LateForwardsApplied,
+    Bug::DecidedValueDeletedPlainly,
     Bug::OnlyFirstOwnerAsked,
     Bug::CollectedMarkForgotten,
     Bug::MasterDoesNotPropose,

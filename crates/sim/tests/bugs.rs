@@ -30,7 +30,7 @@ fn catch_by_seed(bug: Bug) {
 }
 
 /// How many bugs the seeds catch. Each has a test below.
-const BY_SEEDS: usize = 24;
+const BY_SEEDS: usize = 23;
 
 /// The effort to catch each bug: operations and virtual milliseconds.
 static CAUGHT: Mutex<Vec<(u64, u64)>> = Mutex::new(Vec::new());
@@ -162,12 +162,6 @@ fn token_not_compared() {
 #[ignore = "long: runs seeds until one finds the bug"]
 fn late_changes_answered() {
     catch_by_seed(Bug::LateChangesAnswered);
-}
-
-#[test]
-#[ignore = "long: runs seeds until one finds the bug"]
-fn decided_value_deleted_plainly() {
-    catch_by_seed(Bug::DecidedValueDeletedPlainly);
 }
 
 #[test]

@@ -141,7 +141,7 @@ pub const TESTED: [(Profile, u64); 47] = [
     (Profile::BatchesStorm, 40),
     (Profile::BatchesMembers, 20),
     (Profile::CommandsHealthy, 40),
-    (Profile::CommandsThree, 80),
+    (Profile::CommandsThree, 108),
     (Profile::CommandsFive, 80),
     (Profile::CommandsSlow, 20),
     (Profile::CommandsMembers, 10),
