@@ -16,8 +16,10 @@ async function noBackup(tab) {
 }
 
 /** @param {Tab} tab */
-function wholeBackup(tab) {
-  return tab.sees("main", /Last backup \d+ \w+ ago/);
+async function wholeBackup(tab) {
+  await tab.sees("main", /Last backup \d+ \w+ ago/);
+  // The gap needs an interval without the reads that have awaited the start of the cluster.
+  await tab.sees("Requests per second", /(^| )0 ?reads/);
 }
 
 /** All reads go to s2. @param {Tab} tab */
