@@ -146,7 +146,7 @@ pub const TESTED: [(Profile, u64); 47] = [
     (Profile::CommandsSlow, 20),
     (Profile::CommandsMembers, 10),
     (Profile::CommandsAcross, 60),
-    (Profile::NamespacesHealthy, 200),
+    (Profile::NamespacesHealthy, 214),
     (Profile::NamespacesThree, 406),
     (Profile::NamespacesFive, 140),
     (Profile::NamespacesMembers, 40),
