@@ -5,6 +5,8 @@ use std::collections::VecDeque;
 
 /// Rates are the means of this many samples at most.
 const SAMPLES: usize = 30;
+/// A copy begins at any time between two samples, and a paced one with a burst. So its first samples give no time left.
+const EARLY_SAMPLES: usize = 3;
 /// A copy of fewer bytes shows only fixed costs.
 const LEAST_BYTES: u64 = 4 << 20;
 
@@ -71,14 +73,11 @@ impl CopyRate {
             samples.pop_front();
         }
         samples.push_back((now, copied_bytes + partial_bytes));
-        let (oldest, _) = samples[0];
-        if now.data_bytes >= oldest.data_bytes + LEAST_BYTES {
-            *stored_bytes_per_s =
-                ((now.data_bytes - oldest.data_bytes) * 1_000).checked_div(now.at_ms - oldest.at_ms);
-        }
-        // The copy has begun at an unknown time after the sample before it.
-        let (first, first_bytes) = samples[usize::from(oldest.slots_left == 0).min(samples.len() - 1)];
+        let (first, first_bytes) = samples[0];
         let took_ms = now.at_ms - first.at_ms;
+        if now.data_bytes >= first.data_bytes + LEAST_BYTES {
+            *stored_bytes_per_s = ((now.data_bytes - first.data_bytes) * 1_000).checked_div(took_ms);
+        }
         let left_bytes = now.bytes_left.map(|bytes| bytes.saturating_sub(partial_bytes));
         let time_for = |left: u64, done: u64| left.saturating_mul(took_ms).checked_div(done);
         let left_ms = match left_bytes {
@@ -88,6 +87,7 @@ impl CopyRate {
                 bytes.and_then(|it| time_for(it, (copied_bytes + partial_bytes).saturating_sub(first_bytes)))
             }
         };
+        let left_ms = left_ms.filter(|_| first.slots_left > 0 || samples.len() > 1 + EARLY_SAMPLES);
         let copied_bytes = copied_bytes + partial_bytes;
         *progress = (now.slots_left > 0).then_some(CopyProgress { copied_bytes, left_bytes, left_ms });
     }
@@ -132,9 +132,9 @@ mod tests {
         let rate = CopyRate::default();
         rate.note(CopySample::default());
         for second in 1..30 {
-            // Two records of 8 MiB share 2 MiB a second, from 500 ms on.
+            // Two records of 8 MiB share 2 MiB a second.
             let (at_ms, read_bytes, fetched_bytes) =
-                (500 + second * 1_000, 2 * second * MIB, second / 8 * 16 * MIB);
+                (second * 1_000, 2 * second * MIB, second / 8 * 16 * MIB);
             let (slots_left, awaited_bytes, bytes_left) = (100, 16 * MIB, Some(64 * MIB - fetched_bytes));
             rate.note(CopySample {
                 at_ms,
@@ -145,7 +145,7 @@ mod tests {
                 slots_left,
                 bytes_left,
             });
-            assert_eq!(rate.progress().and_then(|it| it.left_ms), (second > 1).then_some(32_500 - at_ms));
+            assert_eq!(rate.progress().and_then(|it| it.left_ms), (second > 3).then_some(32_000 - at_ms));
         }
     }
 }
