@@ -15,6 +15,7 @@
 //! | [`collection`] | the stored forms of hashes, sets, sorted sets and lists: inline, and in pages |
 //! | [`stream_form`] | a stream as the items of a collection |
 //! | [`rdb`] | the payloads of `DUMP` and `RESTORE` |
+//! | [`line`](mod@line) | values as JSON, for exports and change feeds |
 //! | `sketch` | the encodings of a HyperLogLog, and its count |
 //! | `draft`, `stored` | the value of one key while commands work on it, and its collection |
 //! | `string_value` | reads and edits parts of a string, which may be in pages |
@@ -22,6 +23,7 @@
 //! | `change` | read-modify-writes and their results, as they travel between servers |
 //! | `compound` | the steps of compound commands such as `SORT`, for the runner and the proposer alike; `WATCH` |
 //! | `runner` | the [`Runner`] of all commands with several requests: levels, retries, prepares and outcomes |
+//! | [`feed`] | reads change feeds, and keeps their positions |
 //! | `command` | [`CommandSpec`] and its builders, [`Call`], and the forms of parsed commands |
 //! | `strings`, `bits`, `hashes`, `lists`, `sets`, `streams`, `keys`, `server`, `cw` | the families: rows, parsers and functions |
 //! | `sorted_sets`, `combinations` | the same for one sorted set, and for commands on several sets or sorted sets |
@@ -55,6 +57,7 @@ mod draft;
 mod epochs;
 mod expiry;
 mod fault;
+pub mod feed;
 mod geo;
 mod hashes;
 mod hyperloglog;
@@ -62,6 +65,7 @@ mod items;
 mod keys;
 mod lanes;
 pub mod limits;
+pub mod line;
 mod listing;
 mod lists;
 #[cfg(test)]
@@ -107,7 +111,7 @@ pub use command::{
     keyspace::{Cursor, KeyspaceCommand, Scan},
     pubsub::{PubSubCommand, PubSubQuery, Topic, TrackingCommand, TrackingMode, TrackingOptions},
     server::{
-        AdminCommand, ClusterCommand, CommandQuery, ConfigCommand, LayoutCommand, ListFilter,
+        AdminCommand, ClusterCommand, CommandQuery, ConfigCommand, FeedCommand, FeedQuery, FeedStart, LayoutCommand, ListFilter,
         NamespaceCommand, NamespaceLimits, ScaleCommand, ScriptCommand, ServerCommand, SlowLogCommand,
         UserCommand,
     },

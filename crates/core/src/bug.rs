@@ -271,6 +271,28 @@ bugs! {
     PinnedWithoutPause,
     /// R60: a snapshot has only the records.
     ProposalsNotPinned,
+    /// R150: a write that arrives after a feed has passed its time is not listed.
+    TimeTakenForArrival,
+    /// R150: a feed takes a restarted server for one that has noted all its arrivals.
+    FeedIgnoresRestarts,
+    /// R150: the same for a server that has copied slots.
+    FeedTrustsCopies,
+    /// R151: a time is final for a feed although a server has not answered.
+    FeedFinalAtMajority,
+    /// R151: a time is final for a feed although older hints or proposals are held.
+    FeedIgnoresHeldWrites,
+    /// R151: owners accept writes below the final time of a feed.
+    FeedWithoutFence,
+    /// R151: GC collects tombstones that a feed has not delivered.
+    FeedWithoutHold,
+    /// R152: a feed delivers a record that only a minority has.
+    FeedOfMinorityWrites,
+    /// R152: a feed delivers a record that is not durable yet.
+    FeedOfUnsyncedWrites,
+    /// A feed leaves out the flushes of a namespace.
+    FeedWithoutFlushes,
+    /// A feed delivers only the changed pages of a collection that has got another key.
+    FeedIgnoresRenames,
     /// R55: the sweep deletes pages without reading their root from a majority.
     SweepAlone,
     /// R53: a proposer runs the requests of a batch again although the batch may be decided.

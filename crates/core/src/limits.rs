@@ -293,6 +293,12 @@ pub const LISTS_WAITING: Knob = knob!(LISTS_WAITING, 1_024, 8..=16);
 pub const SNAPSHOT_PAGE_BYTES: Knob = knob!(SNAPSHOT_PAGE_BYTES, 512 * 1024, 1..=1_024);
 /// Longest wait for the members to pin a snapshot. Writes are not acknowledged meanwhile.
 pub const SNAPSHOT_WAIT_MS: u64 = 800;
+/// A change feed stays this far behind the present, so that all owners have a write when they are asked for it.
+pub const FEED_DELAY_MS: u64 = 50;
+/// While a feed is read, owners refuse a client's write that has been under way for this long (rule R151).
+pub const FEED_FENCE_MS: Knob<u64> = knob!(FEED_FENCE_MS, 10_000, 2_000..=3_000);
+/// Owners list a longer record without its values. The reader of a feed then reads the key.
+pub const FEED_VALUE_BYTES: Knob = knob!(FEED_VALUE_BYTES, 64 * 1024, 16..=256);
 /// A snapshot ends when its client has been silent for this long.
 pub const SNAPSHOT_IDLE_MS: u64 = 30_000;
 /// Keys that are read for one list, because its owners do not agree about them. The rest is left for the next list.

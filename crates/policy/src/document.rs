@@ -1,6 +1,6 @@
 //! The policy document, its version, and its bytes. The format is described in `docs/internals/formats/policy.md`.
 
-use crate::{Namespaces, User, Users};
+use crate::{Feeds, Namespaces, User, Users};
 use bytes::{Buf, BufMut, Bytes};
 use clockwise_core::records::key::Namespace;
 use clockwise_wire::namespace::unknown;
@@ -74,6 +74,9 @@ pub struct ClusterPolicy {
     /// The namespaces.
     #[serde(default, skip_serializing_if = "Namespaces::is_unused")]
     pub namespaces: Namespaces,
+    /// The change feeds.
+    #[serde(default, skip_serializing_if = "Feeds::is_empty")]
+    pub feeds: Feeds,
     /// The settings that were set for the whole cluster: the text of each, by name.
     pub settings: BTreeMap<String, String>,
     /// The last changes, oldest first.

@@ -1,7 +1,7 @@
 //! Edits of the policy: what each one does to the document, and how it can fail.
 
 use crate::{
-    NamespaceEdit, Rules, Users,
+    FeedEdit, NamespaceEdit, Rules, Users,
     document::{ClusterPolicy, POLICY_BYTES, PolicyChange, PolicyVersion},
 };
 use bytes::Bytes;
@@ -28,6 +28,8 @@ pub enum PolicyEdit {
     SetSettings(BTreeMap<String, Option<String>>),
     /// `CW.NAMESPACE`.
     Namespace(NamespaceEdit),
+    /// `CW.CHANGES`, or the end of a feed.
+    Feed(FeedEdit),
 }
 
 /// Shows only the kind, because rules hold hashes of passwords.
@@ -38,6 +40,7 @@ impl fmt::Debug for PolicyEdit {
             PolicyEdit::DeleteUsers(_) => "DeleteUsers",
             PolicyEdit::SetSettings(_) => "SetSettings",
             PolicyEdit::Namespace(_) => "Namespace",
+            PolicyEdit::Feed(_) => "Feed",
         })
     }
 }
@@ -95,7 +98,7 @@ impl PolicyEdit {
     /// Applies the edit and raises the version. After an error, or if nothing changes, the policy stays as it is.
     pub fn apply(&self, policy: &mut ClusterPolicy, stamp: EditStamp<'_>) -> EditResult {
         let (mut users, mut settings) = (policy.users.clone(), policy.settings.clone());
-        let (mut namespaces, mut count) = (policy.namespaces.clone(), None);
+        let (mut namespaces, mut feeds, mut count) = (policy.namespaces.clone(), policy.feeds.clone(), None);
         match self {
             PolicyEdit::SetUser { name, rules } => {
                 users.set(name, rules).map_err(EditError::Refused)?;
@@ -104,6 +107,7 @@ impl PolicyEdit {
             PolicyEdit::Namespace(edit) => edit
                 .apply(&mut namespaces, &mut users, stamp.time_ms, stamp.id)
                 .map_err(EditError::Refused)?,
+            PolicyEdit::Feed(edit) => feeds.apply(edit, stamp.time_ms, stamp.id).map_err(EditError::Refused)?,
             PolicyEdit::DeleteUsers(names) => count = Some(users.delete(names).map_err(EditError::Refused)?),
             PolicyEdit::SetSettings(changes) => {
                 for (name, text) in changes {
@@ -114,15 +118,16 @@ impl PolicyEdit {
                 }
             }
         }
+        feeds.keep_those_of(&namespaces);
         let [before, after] =
-            [(&policy.users, &policy.settings, &policy.namespaces), (&users, &settings, &namespaces)]
+            [(&policy.users, &policy.settings, &policy.namespaces, &policy.feeds), (&users, &settings, &namespaces, &feeds)]
                 .map(|content| serde_json::to_vec(&content).expect("all keys of maps are strings"));
         if after.len() > CONTENT_BYTES.max(before.len()) {
             return Err(too_large());
         }
         if after != before {
             let summary = shortened(&self.summary(&policy.users));
-            (policy.users, policy.settings, policy.namespaces) = (users, settings, namespaces);
+            (policy.users, policy.settings, policy.namespaces, policy.feeds) = (users, settings, namespaces, feeds);
             let PolicyVersion { epoch, number, .. } = policy.version;
             let number = number.saturating_add(1);
             policy.version = PolicyVersion { epoch: epoch.max(stamp.epoch), number, id: stamp.id };
@@ -146,6 +151,7 @@ impl PolicyEdit {
                 format!("set user {} {rules}", text(name)).trim_end().to_owned()
             }
             PolicyEdit::Namespace(edit) => edit.summary(),
+            PolicyEdit::Feed(edit) => edit.summary(),
             PolicyEdit::DeleteUsers(names) => {
                 // Any other argument could read as the names of users that stay.
                 let deleted = names.iter().filter(|name| users.get(name).is_some());

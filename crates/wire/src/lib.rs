@@ -11,6 +11,7 @@
 //! | [`glob`] | patterns as in `CONFIG GET max*` |
 //! | [`namespace`] | the names of namespaces |
 //! | [`decimal`] | integers as text |
+//! | [`text`] | which bytes are text |
 //! | [`error`] | errors, by what the caller must do |
 //! | [`limits`] | all limits, with the relations between them |
 #![no_std]
@@ -28,3 +29,4 @@ pub mod limits;
 pub mod namespace;
 pub mod peer;
 pub mod resp;
+pub mod text;

@@ -18,6 +18,11 @@ pub fn check_name(name: &str) -> Result<(), String> {
     if name == SHARDED_NAME {
         return Err("a namespace cannot be named 'default', because its first user gets its name".into());
     }
+    check_spelling("namespace", name)
+}
+
+/// The same for the name of something else.
+pub fn check_spelling(what: &str, name: &str) -> Result<(), String> {
     let is_valid = name.len() <= NAME_BYTES
         && name.starts_with(|first: char| first.is_ascii_alphanumeric())
         && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
@@ -25,7 +30,7 @@ pub fn check_name(name: &str) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "'{}' is no name for a namespace: take 1 to {NAME_BYTES} letters, digits, '-', '_' and '.', with a letter or digit first",
+        "'{}' is no name for a {what}: take 1 to {NAME_BYTES} letters, digits, '-', '_' and '.', with a letter or digit first",
         echo(name.as_bytes())
     ))
 }

@@ -1,6 +1,7 @@
 //! The content of a hash, set, sorted set, list or stream as JSON, in the shape of an export line.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
+use clockwise_wire::text::is_text;
 use serde::{Serialize, Serializer, ser::SerializeMap};
 use std::borrow::Cow;
 
@@ -53,13 +54,6 @@ impl<'a, I: Iterator<Item = Element<'a>> + Clone> Serialize for CollectionView<I
         )?;
         fields.end()
     }
-}
-
-/// Whether bytes need no base64: they are UTF-8 without control characters other than tab, CR and LF. Escapes of the others would
-/// take six bytes each, and some would reach a terminal unescaped.
-pub fn is_text(bytes: &[u8]) -> bool {
-    let is_plain = |c: char| !c.is_control() || matches!(c, '\t' | '\r' | '\n');
-    std::str::from_utf8(bytes).is_ok_and(|text| text.chars().all(is_plain))
 }
 
 struct Content<'v, I> {

@@ -19,7 +19,8 @@ mod tls;
 mod usage;
 
 pub use change::{ChangeView, PartView, WorkView};
-pub use collection::{CollectionView, Element, is_text};
+pub use clockwise_wire::text::is_text;
+pub use collection::{CollectionView, Element};
 pub use encryption::{EncryptionView, LinksView};
 pub use history::{Durations, EventKind, EventView, FlushClient, FlushView, HistoryView, SampleView};
 pub(crate) use identity::Mismatch;
@@ -32,7 +33,7 @@ pub use metrics::{
     ShardNumbers, Traffic,
 };
 pub use namespace::NamespaceView;
-pub use policy::{PolicyChangeView, PolicyCounts, PolicyMemberView, PolicyView};
+pub use policy::{FeedView, PolicyChangeView, PolicyCounts, PolicyMemberView, PolicyView};
 pub use scale::{ScaleEvent, ScaleLoad, ScaleView};
 pub use sentinel::SentinelView;
 pub use settings::{SettingSource, SettingView, is_level};

@@ -54,3 +54,20 @@ pub struct PolicyCounts {
     /// Edits that may have been applied.
     pub edits_unknown: u64,
 }
+
+/// A change feed, as `CW.CHANGES LIST` and the status show it.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct FeedView {
+    /// Unique in its keyspace.
+    pub name: String,
+    /// `null`: the sharded keyspace.
+    pub namespace: Option<String>,
+    /// `null`: all keys.
+    pub pattern: Option<String>,
+    /// The feed ends when its lag exceeds this.
+    pub keep_ms: u64,
+    /// The age of the oldest acknowledged position.
+    pub lag_ms: u64,
+    /// Why the feed has ended.
+    pub ended: Option<String>,
+}

@@ -57,6 +57,9 @@ pub struct StatusView {
     pub temporary_levels: BTreeMap<String, String>,
     /// When the server was last told of a good backup, in milliseconds since 1970; `null` if never.
     pub last_backup_ms: Option<u64>,
+    /// The change feeds.
+    #[serde(default)]
+    pub feeds: Vec<super::FeedView>,
     /// Its part of the use of namespaces. Those of which it has seen neither keys nor commands are left out.
     pub namespaces: Vec<NamespaceUsage>,
     /// The slots of all namespaces, also of removed ones whose keys are not deleted yet.

@@ -29,7 +29,7 @@ pub use root::{Root, build, needs_pages};
 pub use search::SearchCursor;
 pub(crate) use search::{SearchStep, Sought};
 pub use snapshot::{Snapshot, WhichTree, changed_pages, read_page};
-pub use streaming::{ItemOrder, LeafWalk};
+pub use streaming::{ItemOrder, LeafWalk, PageContent};
 pub(crate) use tree::Tree;
 
 use clockwise_core::changes::{change::Entry, pages::ROOT_BIT};

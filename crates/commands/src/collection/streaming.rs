@@ -3,6 +3,7 @@
 use super::{
     Collection, Item, Root, ValueType, member_sort_key,
     node::{Child, Inner, Node, Order},
+    score_order,
 };
 use alloc::vec::Vec;
 use bytes::Bytes;
@@ -80,5 +81,31 @@ impl LeafWalk {
 
     fn enter(&mut self, inner: Inner) {
         self.pending.extend(inner.children.into_iter().rev().map(|child| (child, inner.height)));
+    }
+}
+
+/// What a page of a collection's first tree holds.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum PageContent {
+    /// A leaf.
+    Items(Collection),
+    /// The numbers of the pages below it, in order.
+    Pages(Vec<u64>),
+}
+
+impl PageContent {
+    /// `None`: it is no such page. A page of a sorted set's second tree may pass for one, but the first tree does not lead to it.
+    pub fn of(kind: ValueType, page: &Bytes) -> Option<PageContent> {
+        let order = Order::all(kind)[0];
+        match Node::decode(kind, order, page)?.0 {
+            Node::Inner(inner) => Some(PageContent::Pages(inner.children.iter().map(|it| it.number).collect())),
+            Node::Leaf(items) if order == Order::Score && !items.iter().is_sorted_by(|a, b| score_order(a, b).is_le()) => None,
+            Node::Leaf(items) => Some(PageContent::Items(items)),
+        }
+    }
+
+    /// The numbers of the pages directly below a root. `None`: the root is damaged.
+    pub fn below(root: &Root) -> Option<Vec<u64>> {
+        Some(root.tops()?.first()?.children.iter().map(|it| it.number).collect())
     }
 }

@@ -1,6 +1,7 @@
 //! The parsed forms of the commands about a server or the cluster. Their parsers are in `server`, `cw` and `table`.
 
 use crate::command::{attributes::KeyFlag, spec::CommandSpec};
+use crate::feed::FeedPosition;
 use alloc::{boxed::Box, string::String, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
@@ -47,6 +48,60 @@ pub enum ServerCommand {
     ResetStatistics,
     /// `CW.NAMESPACE …`.
     Namespace(Box<NamespaceCommand>),
+    /// `CW.CHANGES …`.
+    Feed(Box<FeedCommand>),
+}
+
+/// One `CW.CHANGES` subcommand. Names are valid, and mean feeds of the connection's keyspace.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum FeedCommand {
+    /// `ADD`.
+    Add {
+        /// The feed.
+        name: String,
+        /// A glob.
+        pattern: Option<String>,
+        /// The retention.
+        keep_ms: u64,
+    },
+    /// `REMOVE`.
+    Remove(String),
+    /// `LIST`.
+    List,
+    /// `READ`.
+    Read(String, FeedQuery),
+    /// `ACK`.
+    Acknowledge(String, FeedPosition),
+}
+
+/// Where a read of a feed begins.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum FeedStart {
+    /// At the acknowledged position, or where the feed was added.
+    Acknowledged,
+    /// Before all present keys.
+    Start,
+    /// Here.
+    At(FeedPosition),
+}
+
+/// The options of a read of a feed.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct FeedQuery {
+    /// Where it begins.
+    pub from: FeedStart,
+    /// The first and the last slot. `None`: those of the position, or all.
+    pub slots: Option<(Slot, Slot)>,
+    /// About how many changes the reply may have.
+    pub count: u64,
+    /// How long to wait for a change.
+    pub block_ms: u64,
+}
+
+impl Default for FeedQuery {
+    fn default() -> FeedQuery {
+        FeedQuery { from: FeedStart::Acknowledged, slots: None, count: 4_096, block_ms: 0 }
+    }
 }
 
 /// One `CW.NAMESPACE` subcommand. Names are valid.

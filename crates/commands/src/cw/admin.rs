@@ -185,7 +185,7 @@ pub(crate) static CW_SCALE: CommandSpec = command("cw.scale", Group::Cluster, AD
     ]);
 
 pub(crate) static CW_BACKUP: CommandSpec = command("cw.backup", Group::Server, ADMIN)
-    .args(-1, "[RELEASE|POLICY NAMESPACES|DONE]")
+    .args(-1, "[RELEASE|POLICY NAMESPACES|DONE|FEED name]")
     .docs("0.1.0", "Keeps the server's data in a folder until RELEASE; answers the users; notes a backup")
     .complexity("O(N) for N tables")
     .parse(parse_cw_backup);
@@ -200,6 +200,10 @@ fn parse_cw_backup(args: &Args) -> Result<Command, WireError> {
             Ok(Command::Admin(AdminCommand::BackupPolicy))
         }
         (Some(word), None) if is(word, "done") => Ok(Command::Admin(AdminCommand::BackupDone)),
+        // The role `backup` may add no other feed.
+        (Some(word), Some(name)) if is(word, "feed") && name.starts_with(b"backup-") && args.len() == 3 => {
+            super::changes::parse_add(args)
+        }
         _ => Err(syntax()),
     }
 }

@@ -1,6 +1,7 @@
 //! The `CW.` commands for data: causal reads and writes with their options, `CW.EXPLAIN` and `CW.SESSION`.
 
 pub(crate) mod admin;
+pub(crate) mod changes;
 pub(crate) mod fetch_load;
 pub(crate) mod key_reports;
 pub(crate) mod namespace;

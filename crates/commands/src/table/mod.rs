@@ -86,6 +86,7 @@ pub static COMMANDS: &[&CommandSpec] = &[
     &cw::CW_SESSION,
     &cw::CW_SET,
     &cw::transfer::CW_SNAPSHOT,
+    &cw::changes::CW_CHANGES,
     &admin::CW_STATUS,
     &once::CW_TOKEN,
     &cw::key_reports::CW_VERIFY,

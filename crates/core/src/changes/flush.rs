@@ -138,6 +138,11 @@ impl FlushMarker {
         !record.versions.is_empty() && self.deletes_origin(key, latest_origin(record))
     }
 
+    /// The flushed databases, each with the dot below which its values are deleted.
+    pub fn cutoffs(&self) -> impl Iterator<Item = (Database, Dot)> {
+        self.databases.iter().filter_map(|(database, flush)| Some((*database, flush.cutoff?)))
+    }
+
     /// Names the last flush.
     pub(crate) fn last_cutoff(&self) -> Option<Dot> {
         self.databases.values().filter_map(|flush| flush.cutoff).max()

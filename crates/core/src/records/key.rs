@@ -26,6 +26,17 @@ const CLIENT: u8 = 0;
 /// The key whose value is the policy: the users and settings of the cluster. Its kind is 1.
 pub const POLICY: &[u8] = b"\xFF\xEE\x90\x7A\x8D\x12\x94\xBE\x01\x00policy";
 
+/// The key whose value has the acknowledged positions of a change feed. It has the kind of [`POLICY`].
+pub fn feed_positions(id: u64) -> Bytes {
+    [&POLICY[..MAGIC.len() + 2], b"feed", &id.to_be_bytes()].concat().into()
+}
+
+/// Whether a stored key has the kind of [`POLICY`]. Such keys are written even on a full disk.
+#[inline]
+pub fn is_of_cluster(key: &[u8]) -> bool {
+    key.starts_with(&POLICY[..=MAGIC.len()])
+}
+
 /// The kind of a [page](crate::changes::pages). Two bytes with the number of its slot take the place of the database and the name.
 pub(crate) const PAGE: u8 = 2;
 

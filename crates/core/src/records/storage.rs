@@ -310,6 +310,11 @@ pub trait PinnedCell: Send + Sync {
     /// The records of a slot from this key on.
     fn scan(&self, slot: Slot, from: &[u8]) -> PinnedRecords<'_>;
 
+    /// The same, but records up to this time may be left out or outdated. The time must be at least the slot's GC watermark, or 0.
+    fn newer(&self, slot: Slot, from: &[u8], _since: Hlc) -> PinnedRecords<'_> {
+        self.scan(slot, from)
+    }
+
     /// Whether the table with this id must stay on disk for the pin.
     fn keeps_table(&self, id: u64) -> bool;
 }

@@ -67,7 +67,7 @@ impl Coordinator {
             return self.finish(op, Outcome::Rejected(forward.reason.unwrap_or(Rejected::Overloaded)), cx);
         }
         let lacks_space =
-            forward.reason == Some(Rejected::DiskFull) && request.key != crate::records::key::POLICY;
+            forward.reason == Some(Rejected::DiskFull) && !crate::records::key::is_of_cluster(&request.key);
         let next = match is_rmw {
             true => proposer(request, slot, &forward.refused, cx)
                 .filter(|it| !(lacks_space && is_exhausted(*it, cx))),

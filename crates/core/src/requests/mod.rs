@@ -16,12 +16,14 @@
 //! | `forward`, `order`, `queue` | forwarding, and the order of a client's writes |
 //! | `deferred`, `resend` | requests that wait for peers; resending and hedging |
 //! | [`snapshot`] | the slots of a cell at one moment, for backups |
+//! | [`feed`] | the changes of a cell since a position, for change feeds |
 //! | `drain` | the orderly stop of a server |
 
 mod changes;
 mod deferred;
 pub(crate) mod drain;
 mod fast;
+pub mod feed;
 mod forward;
 mod order;
 mod queue;

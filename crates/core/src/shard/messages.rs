@@ -394,6 +394,7 @@ impl Machines {
             Body::Snapshot { .. } => {
                 self.with_snapshots(cx, |snapshots, cx| snapshots.receive(from, message, cx))
             }
+            Body::Changes { .. } => super::feeds::receive(self, from, message, cx),
             Body::Ping { sent_ms } => {
                 self.layouts.pinged(from, message.epoch, cx);
                 if let unreached @ [_, ..] = cx.liveness.connectivity.own() {
@@ -465,6 +466,7 @@ impl Machines {
                 message.slot.into_iter().for_each(|slot| self.exchange_unsent(peer, (slot, exchange), cx))
             }
             Body::Snapshot { is_answer: false, round, .. } => self.snapshots.unsent(peer, *round),
+            Body::Changes { is_answer: false, round, .. } => self.feeds.answered(peer, *round, Default::default(), cx),
             Body::Rounds(_) => self.gc.peer_lost(peer, cx),
             Body::Deliver { op, .. } if self.rebuilds.salvage_failed(*op, cx) => {}
             Body::Deliver { op, .. } => self.hints.delivery_failed(*op, peer, cx.now.mono_ms),

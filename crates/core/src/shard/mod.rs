@@ -12,6 +12,7 @@
 //! | `route` | routes steps between state machines, what storage has read, and answers that waited for the log |
 //! | `layouts` | refuses messages under another layout, and exchanges layouts with other servers |
 //! | `snapshots` | routes questions about snapshots |
+//! | `feeds` | routes the questions of change feeds |
 //! | `reach` | tells the peers whom this shard does not reach |
 //! | `transfers` | limits of background transfers, and the latency that steers them |
 //! | `fitness` | the verdict on this server, and those on its peers |
@@ -19,6 +20,7 @@
 //! | `stats` | numbers for metrics |
 
 mod duplicates;
+mod feeds;
 mod fitness;
 mod invariants;
 mod layouts;
@@ -38,6 +40,7 @@ pub use crate::consensus::proposer::{AttachedStats, CheckedGets, LeaseObstacle, 
 pub use crate::local::config::{Capacity, Durability, ShardConfig};
 pub use crate::local::replica::NamespaceReadStats;
 pub use crate::{
+    local::replica::arrivals::FeedHold,
     local::replica::uses::CellUses,
     local::replica::{SlowCounts, SlowPathStats, SlowReason},
 };
@@ -54,7 +57,7 @@ use crate::{
     local::replica::Parked,
     local::replica::Trees,
     local::replica::quota::Quotas,
-    local::replica::{Context, Load, Questions, ShardEnv},
+    local::replica::{Arrivals, Context, Load, Questions, ShardEnv},
     membership::gossip::{Gossip, GossipOut, Verdict},
     membership::layout_log::LayoutRecord,
     placement::layout::{Layout, RoutingMap},
@@ -110,6 +113,7 @@ struct Machines {
     lister: Lister,
     expiries: crate::operations::expiry::ExpiryGate,
     snapshots: crate::requests::snapshot::SnapshotService,
+    feeds: crate::requests::feed::FeedService,
     layouts: Layouts,
     catch_up: CatchUp,
     drain: Drain,
@@ -139,6 +143,7 @@ impl Shard {
             lister: Lister::default(),
             expiries: Default::default(),
             snapshots: Default::default(),
+            feeds: Default::default(),
             layouts: Layouts::default(),
             catch_up: CatchUp::default(),
             drain: Drain::default(),
@@ -248,6 +253,8 @@ impl Shard {
             machines.lister.tick(cx);
             machines.repeat_held_reads(cx);
             machines.with_snapshots(cx, |snapshots, cx| snapshots.tick(cx));
+            machines.feeds.tick(cx);
+            Arrivals::tick(cx);
             DecisionWaiters::tick(cx);
             cx.release_copies();
             machines.gc.tick(&mut machines.hints, cx);
@@ -565,6 +572,7 @@ impl Shard {
             || self.machines.reclaimer.has_work()
             || self.machines.active_expiry.has_work()
             || self.machines.snapshots.has_work()
+            || self.machines.feeds.has_work()
             || hints.is_delivering(&self.env.liveness);
         let is_starting = self.env.incarnations.is_changing() || self.env.clocks.standing != Standing::Right;
         let is_slow = self.machines.judge.holds.has(Fitness::Slow);

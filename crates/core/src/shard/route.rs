@@ -290,6 +290,7 @@ impl Machines {
             || self.reclaimer.paged(&page, cx)
             || crate::local::replica::ObservedSlots::paged(&page, cx)
             || self.snapshots.paged(&page, cx)
+            || self.feeds.paged(&page, cx)
             || self.transactions.paged(&page, cx)
             || Quotas::searched_page(&page, cx)
             || self.lister.listed_page(&page, cx)
@@ -298,6 +299,7 @@ impl Machines {
 
     /// Continues everything that waited for a log position that is now on disk.
     pub(super) fn release(&mut self, cx: &mut Context<'_>) {
+        self.feeds.send_ready(cx);
         let me = cx.config.me;
         while let Some((lsn, waiter)) = cx.pop_waiter() {
             let coordinator = &mut self.coordinator;

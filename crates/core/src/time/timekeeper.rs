@@ -119,7 +119,7 @@ impl Judgement {
     }
 
     /// Whether this server may coordinate GC rounds, which need a time that can be relied upon.
-    pub(crate) fn may_collect(&self) -> bool {
+    pub fn may_collect(&self) -> bool {
         matches!(self.standing, Standing::Right | Standing::Wrong) && !self.leapt
     }
 }

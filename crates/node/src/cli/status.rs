@@ -115,6 +115,7 @@ fn page(server: &str, survey: &Survey) -> String {
     }
     text.extend(warnings(survey, now_s()).iter().map(|why| format!("\nwarning: {why}")));
     text.push_str(&last_backup(survey));
+    text.extend(survey.first.view.feeds.iter().map(feed));
     text.push_str(default_user(survey));
     text.trim_end().to_owned() + "\n"
 }
@@ -130,6 +131,11 @@ fn last_backup(survey: &Survey) -> String {
         )
     };
     newest_ms.map(line).unwrap_or_default()
+}
+
+fn feed(FeedView { name, namespace, lag_ms, ended, .. }: &FeedView) -> String {
+    let state = ended.as_ref().map_or(format!("{} behind", span(*lag_ms)), |why| format!("ENDED: {why}"));
+    format!("\nfeed {name}{}: {state}", namespace.as_ref().map_or_default(|it| format!(" of {it}")))
 }
 
 /// The reminder of `user secure`. A cluster for development needs none.

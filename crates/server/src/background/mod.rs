@@ -4,6 +4,7 @@ pub(crate) mod control;
 pub(crate) mod disk;
 pub(crate) mod dns_cache;
 pub(crate) mod eviction;
+pub(crate) mod feeds;
 pub(crate) mod policy;
 pub(crate) mod purge;
 pub(crate) mod runs;

@@ -311,6 +311,7 @@ impl Driver {
         };
         *self.metrics.gauges() = gauges;
         self.tend_namespaces(applies);
+        super::feeds::FeedWatch::follow(self);
         // All shards share one disk, so only one logs this.
         match (was_full, self.engine_work.disk_full) {
             (false, true) if self.id == 0 => {

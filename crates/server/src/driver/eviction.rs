@@ -30,9 +30,9 @@ impl Driver {
             EvictionRequest::Shrink { of, merges } => engine.shrink(of, merges),
             EvictionRequest::Scan { range, reply } => drop(reply.send(engine.scan(range))),
             EvictionRequest::Purge { dispatch, reply } => match dispatch {
-                Dispatch::List(list) => self.submit_list(Requester::Purge(reply), list),
+                Dispatch::List(list) => self.submit_list(Requester::Task(reply), list),
                 Dispatch::Request(request) | Dispatch::Unseen(request) => {
-                    _ = self.submit(Detail::Full, Requester::Purge(reply), request)
+                    _ = self.submit(Detail::Full, Requester::Task(reply), request)
                 }
                 Dispatch::Count { .. } => unreachable!("a purge lists and deletes"),
             },

@@ -43,8 +43,8 @@ pub(crate) enum Requester {
     Probe(Box<clockwise_commands::KeyProbe>),
     /// The eviction thread. Its requests do not count either.
     Eviction(std::sync::mpsc::Sender<Outcome>),
-    /// The purge of a removed namespace.
-    Purge(oneshot::Sender<Outcome>),
+    /// An asynchronous task: the purge of a removed namespace, or a change feed.
+    Task(oneshot::Sender<Outcome>),
     /// A duty, and which of its requests.
     Duty(u64, u32),
 }

@@ -13,6 +13,7 @@ mod effects;
 mod engine;
 mod eviction;
 mod external;
+pub(crate) mod feeds;
 mod fence;
 mod flush_signal;
 mod in_flight;
@@ -100,6 +101,7 @@ pub(crate) struct Driver {
     pub(crate) ring_reads: ring_reads::RingReads,
     pub(crate) hot_keys: key_reports::KeySampler,
     namespaces: namespaces::ShardNamespaces,
+    feed_watch: feeds::FeedWatch,
     report_pages: key_reports::ReportPages,
     buses: buses::Buses,
     calls: messenger::OpenCalls,
@@ -129,6 +131,7 @@ impl Driver {
             ring_reads: ring_reads::RingReads::new(id, &shared),
             hot_keys: key_reports::KeySampler::new(id, &shared),
             namespaces: Default::default(),
+            feed_watch: Default::default(),
             report_pages: Default::default(),
             buses: buses::Buses::new(&shared),
             calls: Default::default(),

@@ -57,7 +57,7 @@ impl Driver {
         let is_too_late = self.stopping
             && matches!(
                 requester,
-                Requester::External(_) | Requester::Policy | Requester::Eviction(_) | Requester::Purge(_)
+                Requester::External(_) | Requester::Policy | Requester::Eviction(_) | Requester::Task(_)
             );
         let attempt = match &requester {
             Requester::Client(part) => part.attempt,
@@ -179,7 +179,7 @@ impl Driver {
     }
 
     #[inline]
-    fn open_ticket(&mut self, requester: Requester, large: Option<LargeValue>) -> Ticket {
+    pub(super) fn open_ticket(&mut self, requester: Requester, large: Option<LargeValue>) -> Ticket {
         self.flush.schedule();
         self.in_flight.open(requester, large, self.reading.now.mono_ms)
     }
@@ -212,7 +212,7 @@ impl Driver {
                     .blocked
                     .update(&self.shared.mailboxes, |list| list.end_probe(*probe, &outcome)),
                 Some(Requester::Policy) => self.shared.policy.send(PolicyEvent::Outcome(Box::new(outcome))),
-                Some(Requester::Purge(reply)) => drop(reply.send(outcome)),
+                Some(Requester::Task(reply)) => drop(reply.send(outcome)),
                 Some(Requester::Duty(duty, number)) => self.duties.on_outcome(duty, number, outcome),
                 Some(Requester::Eviction(reply)) => drop(reply.send(outcome)),
                 None => {}

@@ -36,6 +36,7 @@ impl Driver {
             core.set_limits(hints, far_bytes_per_s);
         }
         self.follow_namespaces(values.eviction);
+        super::feeds::FeedWatch::follow(self);
         self.flush.schedule();
     }
 }

@@ -56,7 +56,7 @@ impl<'a> Viewer<'a> {
 
     /// Such a user may run `CLIENT LIST` or `SLOWLOG`, but a route would show all clients.
     fn outside_namespaces(self) -> Result<Viewer<'a>, Failure> {
-        let why = "the user of a namespace may use only /v1/kv, /v1/keys, /v1/namespaces and /v1/session";
+        let why = "the user of a namespace may use only /v1/kv, /v1/keys, /v1/changes, /v1/namespaces and /v1/session";
         if self.user().namespace().is_none() { Ok(self) } else { Err(Failure::forbidden(why.to_owned())) }
     }
 

@@ -7,7 +7,7 @@ use crate::{
     telemetry::metrics::{Metric, NUMBERS},
 };
 use clockwise_admin::view::{
-    AuditCounts, ChangeView, ClockView, GossipView, HintsView, HistogramSnapshot, MetricGroup,
+    AuditCounts, ChangeView, ClockView, FeedView, GossipView, HintsView, HistogramSnapshot, MetricGroup,
     MetricsSnapshot, Numbers, ScaleLoad, ScaleView, StatusView, TlsView, WaitView,
 };
 use clockwise_core::protocol::message::Fitness;
@@ -29,6 +29,7 @@ pub(crate) fn families(
     families.extend(status.tls.iter().flat_map(tls));
     families.extend(links(status));
     families.extend(policy(status));
+    families.extend(feeds(status));
     families.extend(autoscale(scaling));
     families.extend(process_families(status.uptime_ms));
     families
@@ -57,6 +58,17 @@ fn seconds(ms: u64) -> SampleValue {
 
 fn sample<const LABELS: usize>(labels: [(&'static str, &str); LABELS], value: u64) -> Sample {
     Sample::new(labels, SampleValue::Gauge(value as f64))
+}
+
+fn feeds(status: &StatusView) -> [Family; 2] {
+    let family = |name, help, value: fn(&FeedView) -> SampleValue| {
+        let sample = |it: &FeedView| Sample::new([("feed", &it.name), ("namespace", it.namespace.as_deref().unwrap_or(""))], value(it));
+        Family::new(name, help, status.feeds.iter().map(sample))
+    };
+    [
+        family("feed_lag", "The age of a change feed's acknowledged position", |it| seconds(it.lag_ms)).in_unit("seconds"),
+        family("feed_ended", "1 if a change feed has ended", |it| SampleValue::Gauge(it.ended.is_some().into())),
+    ]
 }
 
 fn policy(status: &StatusView) -> [Family; 5] {

@@ -8,6 +8,7 @@ mod accept;
 mod connection;
 mod console;
 mod exposition;
+mod feeds;
 mod guard;
 mod idle;
 mod key_reports;
@@ -25,6 +26,7 @@ mod web_pages;
 #[cfg(test)]
 pub(crate) mod tests;
 
+pub use crate::background::feeds::Feeds;
 pub use crate::reports::cluster::Reports;
 pub use crate::reports::keys::KeyReports;
 pub use crate::{
@@ -81,6 +83,11 @@ pub trait Served: Send + Sync + 'static {
     fn key_reports(&self) -> Option<KeyReports> {
         None
     }
+    /// The change feeds. `None` before the server has read its data.
+    fn feeds(&self) -> Option<Feeds> {
+        None
+    }
+
     /// The service for requests for keys. The error says why it is not available yet.
     fn keys(&self) -> Result<&dyn KeyService, String>;
     /// The source of the reports about the cluster. `None` before the server has read its data.

@@ -27,6 +27,7 @@ pub(super) fn router(served: Backend) -> Router {
         .merge(reports::routes())
         .merge(console::routes())
         .merge(super::key_reports::routes())
+        .merge(super::feeds::routes())
         .fallback(async |uri: Uri| console::not_found(&uri))
         .method_not_allowed_fallback(no_such_method)
         .layer(middleware::from_fn(every_request))
@@ -127,7 +128,11 @@ async fn metrics(State(served): State<Backend>, head: Parts) -> Response {
 
 async fn no_such_method(method: Method, uri: Uri) -> impl IntoResponse {
     let why = format!("{} does not take {method}", uri.path());
-    let allowed = if uri.path().starts_with(keys::PATH) { "GET, HEAD, PUT, DELETE" } else { "GET, HEAD" };
+    let allowed = match uri.path() {
+        path if path.starts_with(keys::PATH) => "GET, HEAD, PUT, DELETE",
+        path if path.ends_with("/ack") => "POST",
+        _ => "GET, HEAD",
+    };
     ([(header::ALLOW, allowed)], Failure::rejected(StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed", why))
 }
 

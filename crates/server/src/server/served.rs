@@ -75,6 +75,10 @@ impl Served for OnceLock<ServerHandle> {
         Some(http::KeyReports::new(&self.get()?.shared))
     }
 
+    fn feeds(&self) -> Option<http::Feeds> {
+        Some(http::Feeds(Arc::clone(&self.get()?.shared)))
+    }
+
     fn keys(&self) -> Result<&dyn KeyService, String> {
         Ok(self.get().ok_or(RECOVERING)?)
     }

@@ -101,6 +101,7 @@ fn handle(shard: &ShardThread, message: ShardMessage) {
         ShardMessage::Snapshot { from, ticket, query } => {
             driver().submit_snapshot(Requester::Shard(from, ticket), query)
         }
+        ShardMessage::Feed(requests) => crate::driver::feeds::submit(&mut driver(), requests),
         ShardMessage::Reply { ticket, outcome } => driver().on_reply(ticket, outcome),
         ShardMessage::FastReply { ticket, outcome } => driver().on_fast_reply(ticket, outcome),
         ShardMessage::External(request) => driver().on_external(*request),

@@ -34,7 +34,7 @@ use crate::{
     system::sync::{Mutex, Published},
     telemetry::{health::HealthBoard, history, hot_keys, metrics::Metrics},
 };
-use clockwise_commands::Failure;
+use clockwise_commands::{Failure, feed::FeedProgress};
 use clockwise_core::{
     base::ids::NodeId,
     membership::layout_log::LayoutRecord,
@@ -44,6 +44,7 @@ use clockwise_core::{
 };
 use clockwise_store::Options;
 use std::{
+    collections::BTreeMap,
     os::fd::RawFd,
     sync::{
         Arc,
@@ -99,6 +100,8 @@ pub(crate) struct Shared {
     pub(crate) logins: logins::Logins,
     pub(crate) audit: audit::Audit,
     pub(crate) policy: policy::PolicyCopy,
+    /// How far each running change feed has come, by its id.
+    pub(crate) feeds: Published<BTreeMap<u64, FeedProgress>>,
     pub(crate) pubsub: pubsub::PubSub,
     pub(crate) sentinel: sentinel::SentinelBoard,
     topology: Published<Option<Arc<Topology>>>,
@@ -184,6 +187,7 @@ impl Shared {
             admin: Admin::default(),
             logins: logins::Logins::new(&settings),
             audit: audit::Audit::default(),
+            feeds: Published::default(),
             pubsub: pubsub::PubSub::default(),
             sentinel: Default::default(),
             stop_turn: Default::default(),

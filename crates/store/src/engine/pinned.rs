@@ -5,6 +5,7 @@ use super::{
     job::Work,
     memtable::{Memtable, MemtableEntry},
     replaced::PinnedTables,
+    times::has_newer,
 };
 use crate::{
     drops::Drops,
@@ -15,6 +16,7 @@ use clockwise_core::{
     base::{copies::Copies, ids::Lsn},
     records::slot::Slot,
     records::storage::{JobId, LoadError, PinnedCell, PinnedRecords, PinnedWork},
+    time::hlc::Hlc,
 };
 use std::sync::{Arc, LazyLock};
 
@@ -116,9 +118,14 @@ impl PinnedCell for CellPin {
     }
 
     fn scan(&self, slot: Slot, from: &[u8]) -> PinnedRecords<'_> {
+        self.newer(slot, from, Hlc::ZERO)
+    }
+
+    fn newer(&self, slot: Slot, from: &[u8], since: Hlc) -> PinnedRecords<'_> {
         let from = KeyRef { slot, key: from };
         let tables = self.layers.iter().filter_map(|layer| {
-            let mut later = self.on_disk(layer, from);
+            let is_needed = move |table: &&Arc<Table>| since == Hlc::ZERO || has_newer(table, since);
+            let mut later = Box::new(self.on_disk(layer, from).filter(is_needed));
             let stream = later.next()?.stream_past(&Drops::default(), Some(from), Some(slot));
             Some(PinInput::Table(Box::new(stream), slot, later))
         });

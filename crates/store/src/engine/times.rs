@@ -23,8 +23,13 @@ impl TimeFilter {
 
     /// Whether the table may have a selected record.
     pub(super) fn meets(self, table: &Table) -> bool {
-        latest_time(table).is_none_or(|latest| latest > self.since.0)
+        has_newer(table, self.since)
     }
+}
+
+/// Whether the table may have a record with a time above `since`.
+pub(super) fn has_newer(table: &Table, since: Hlc) -> bool {
+    latest_time(table).is_none_or(|latest| latest > since.0)
 }
 
 fn latest_time(table: &Table) -> Option<u64> {

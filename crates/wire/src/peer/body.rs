@@ -88,6 +88,7 @@ variants! {
         54 => BatchAck { round: u64, answer: Boxed<BatchAnswer> },
         62 => ListNames { op: OpId, database: Database, names: Boxed<NameFilter> },
         83 => Snapshot { is_answer: bool, round: u64, content: Rest<{ crate::limits::SNAPSHOT_MESSAGE_BYTES }> },
+        90 => Changes { is_answer: bool, round: u64, content: Rest<{ crate::limits::SNAPSHOT_MESSAGE_BYTES }> },
         95 => Uses(message: Rest<{ clockwise_core::limits::USES_MESSAGE_BYTES }>),
     }
     by hand {

@@ -5,6 +5,7 @@ use super::{
     reports::{Answered, REFUSED, hashes, highest_decided, preempted, promise_all},
 };
 use crate::{
+    local::replica::Arrivals,
     base::ids::{Actor, Lsn, MemberNumber},
     bug::Bug,
     limits::{BATCH_BYTES, SMALL_BATCH_KEYS},
@@ -170,6 +171,7 @@ pub(super) fn is_admitted(
     cx.replica.acceptor.has_lacked_room |= is_own && !has_room;
     batch.watermark >= meta.watermark
         && batch.writes[0].time > meta.fence
+        && (batch.writes[0].time > Arrivals::fence(slot, cx) || batch.dot() != batch.origin.dot)
         && has_room
         && (if is_own { cx.storage().admits_for(usage).is_ok() } else { cx.admits_from_peer(usage) }
             || growth().is_admitted(batch.dot() != batch.origin.dot, cx))

@@ -8,7 +8,7 @@ use super::Hints;
 use crate::{
     bug::Bug,
     local::replica::proposals::Acceptor,
-    local::replica::{Context, ObservedSlots},
+    local::replica::{Arrivals, Context, ObservedSlots},
     records::slot::Slot,
     time::hlc::Hlc,
 };
@@ -17,7 +17,13 @@ impl Hints {
     /// Below this time, this server neither accepts nor mints writes for the slot as a stand-in.
     pub(super) fn promised(&self, slot: Slot, cx: &Context<'_>) -> Hlc {
         let at_start = crate::time::clock::promisable(cx.config.clock_floor);
-        self.promised.get(&slot).map_or(at_start, |promised| at_start.max(*promised))
+        let promised = self.promised.get(&slot).map_or(at_start, |promised| at_start.max(*promised));
+        promised.max(Arrivals::fence(slot, cx).next())
+    }
+
+    /// No hint of this shard is older. 0 until all are counted.
+    pub(crate) fn oldest(&self) -> Hlc {
+        if self.ledger.has_counted_all() { self.ledger.stats().oldest.unwrap_or(Hlc(u64::MAX)) } else { Hlc::ZERO }
     }
 
     /// The floor of this server for a GC round: it will not send or create a write below it. If this server is a
@@ -32,13 +38,13 @@ impl Hints {
         if cx.config.bug.is(Bug::FloorIgnoresHints) {
             oldest = None;
         }
-        let held = oldest.into_iter().chain(ObservedSlots::gc_floor(slot, cx)).min();
+        let hold = Hlc(Arrivals::hold(slot, cx).0.saturating_add(1));
+        let held = oldest.into_iter().chain(ObservedSlots::gc_floor(slot, cx)).fold(hold, Hlc::min);
         if !cx.stands_in(slot) {
             // No promise is needed: an owner mints and accepts nothing below its write fence. Hints from an earlier layout count.
-            return Some(held.unwrap_or(Hlc(u64::MAX)));
+            return Some(held);
         }
-        let clock = cx.clock.promisable(cx.now);
-        let floor = held.map_or(clock, |held| held.min(clock));
+        let floor = held.min(cx.clock.promisable(cx.now));
         let promised = self.promised.entry(slot).or_default();
         *promised = floor.max(*promised);
         Some(floor)

@@ -7,7 +7,7 @@
 //!
 //! [`Context::fast_record`] is the guard. After a [`SlowReason`] nothing has changed, and the caller takes the slow path.
 
-use super::{Context, KnownFlushes, Offers, SlowReason, record::SCRATCH_BYTES};
+use super::{Arrivals, Context, KnownFlushes, Offers, SlowReason, record::SCRATCH_BYTES};
 use crate::{
     base::copies::Copies,
     base::ids::{Lsn, MemberNumber},
@@ -86,7 +86,9 @@ impl Effect {
     #[inline(always)]
     fn store(self, (slot, key): (Slot, &[u8]), record: &[u8], cx: &mut Context<'_>) -> Lsn {
         let sums = Trees::changed(slot, key, self.live, self.old, self.new, cx);
-        cx.store.apply(slot, &[Mutation::Put { key, record, live: self.live, sums: &sums }])
+        let lsn = cx.store.apply(slot, &[Mutation::Put { key, record, live: self.live, sums: &sums }]);
+        Arrivals::note(slot, key, record, lsn, cx);
+        lsn
     }
 }
 
@@ -169,7 +171,7 @@ impl Context<'_> {
                 SlowReason::Proposal.unless(Offers::may_check(slot, self))?;
                 SlowReason::Backpressure.unless(self.store.admits().is_ok())?;
                 let meta = self.stored_meta(slot);
-                SlowReason::Record.unless(time > meta.fence.max(meta.watermark))?;
+                SlowReason::Record.unless(time > meta.fence.max(meta.watermark).max(Arrivals::fence(slot, self)))?;
             }
         }
         // Queued steps and parked tasks came first, and may change the record.

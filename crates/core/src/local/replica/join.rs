@@ -2,7 +2,7 @@
 //!
 //! A write is either already known, refused, or joined as a whole (rule R4). Records are joined under rule R5.
 
-use super::{Context, Current, KnownFlushes, Offers, proposals::decision};
+use super::{Arrivals, Context, Current, KnownFlushes, Offers, proposals::decision};
 use crate::{
     base::ids::{Lsn, MemberNumber},
     bug::Bug,
@@ -45,7 +45,8 @@ impl Context<'_> {
                 Body::WriteAck { op, verdict: WriteVerdict::Declined(above) },
             );
         }
-        match self.take(slot, write, current, has_space) {
+        let is_late = write.time <= Arrivals::fence(slot, self) && !current.record.seen.contains(write.dot);
+        match if is_late { Err(WriteVerdict::TooOld) } else { self.take(slot, write, current, has_space) } {
             Ok((lsn, is_beaten)) => self.acknowledge((from, op, terms), slot, lsn, is_beaten),
             Err(verdict) => {
                 // If the log or flushes are behind, `TooOld` makes the coordinator send the write again.

@@ -31,6 +31,7 @@
 //! | `questions` | what repair has asked of other owners, and how much their links take |
 //! | `audited` | reading pages for a peer under an audit |
 //! | `backlog` | the slots that lack writes after an absence |
+//! | `arrivals` | when records have changed here, for change feeds |
 //! | `pinning` | what a snapshot pins |
 //! | `places` | the slots of this shard, in scan order |
 //!
@@ -40,6 +41,7 @@ mod context;
 mod proven_reads;
 pub(crate) mod quorum;
 
+pub(crate) mod arrivals;
 mod audited;
 mod backlog;
 pub(crate) mod bulk;
@@ -75,6 +77,7 @@ mod waiting;
 
 pub(crate) use context::{Context, Load, ShardEnv};
 
+pub(crate) use arrivals::Arrivals;
 pub(crate) use audited::report_receipt;
 pub(crate) use fast::{Overwrite, RecordUse};
 pub(crate) use flush_removal::FlushRemovals;
@@ -115,6 +118,7 @@ pub(crate) struct Replica {
     trees: Trees,
     pub(crate) transfers: TransferScheduler,
     pub(crate) audits: Audits,
+    pub(crate) arrivals: Arrivals,
     pub(crate) questions: Questions,
     pub(crate) backlog: backlog::Backlog,
     pub(crate) acceptor: Acceptor,

@@ -1,6 +1,6 @@
 //! Changes records. The same batch changes the sums of the slot and its number of live keys.
 
-use super::{Context, LookupResult, NameIndexes, NotedTransactions, size};
+use super::{Arrivals, Context, LookupResult, NameIndexes, NotedTransactions, size};
 use crate::{
     Knob,
     base::ids::Lsn,
@@ -113,12 +113,13 @@ impl Context<'_> {
             "nothing seen is unlearned"
         );
         let live = i8::from(new.has_value()) - i8::from(before.had_value);
+        let item = self.item(slot, key, new);
         let mut encoded = core::mem::take(&mut self.replica.scratch);
         encoded.clear();
         new.encode(&mut encoded);
         let lsn = match encoded.len() {
             0..=RECORD_BYTES => {
-                let sums = Trees::changed(slot, key, live, before.item, self.item(slot, key, new), self);
+                let sums = Trees::changed(slot, key, live, before.item, item, self);
                 // A `SET` seldom resembles the value before it.
                 if encoded.len().min(before.encoded.len()) >= MIN_TARGET_BYTES.get()
                     && new.mark.is_none_or(|(_, dot)| dot.actor.decides())
@@ -135,6 +136,10 @@ impl Context<'_> {
             _ => Err(NotKept::TooLarge),
         };
         if let Ok(lsn) = lsn {
+            // Freeing an expired value is no change.
+            if item.digest != before.item.digest {
+                Arrivals::note(slot, key, &encoded, lsn, self);
+            }
             NameIndexes::record_changed(slot, key, || Cow::Borrowed(new), self);
             self.record_changed(slot, key, new, lsn);
             if new.has_value() {

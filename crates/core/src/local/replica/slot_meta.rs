@@ -167,6 +167,7 @@ impl Context<'_> {
     /// Sets what is known of a slot that is not complete; `None`: the slot is complete.
     pub(crate) fn set_partial(&mut self, slot: Slot, partial: Option<Partial>) {
         self.replica.records_lost(slot);
+        self.replica.arrivals.note_complete(slot);
         match partial {
             Some(partial) => self.replica.partials.slots.insert(slot, partial),
             None => self.replica.partials.slots.remove(&slot),
@@ -203,6 +204,14 @@ impl Context<'_> {
             return false;
         }
         !self.is_complete(slot) && self.holds(slot)
+    }
+
+    /// The slots of a cell that this server [withholds](Context::withholds), ascending.
+    pub(crate) fn incomplete_slots(&self, cell: u16) -> Vec<Slot> {
+        if self.replica.partials.known && self.replica.partials.slots.is_empty() {
+            return Vec::new();
+        }
+        Slot::of_cell(cell).filter(|slot| self.withholds(*slot)).collect()
     }
 
     /// Whether the slot is damaged and no other server has a copy. Nobody can tell whether missing keys were lost, so an operator must

@@ -129,6 +129,7 @@ impl Message {
                 | Body::Pong { .. }
                 | Body::Drained
                 | Body::Snapshot { is_answer: true, .. }
+                | Body::Changes { is_answer: true, .. }
                 | Body::Report(_)
                 | Body::Unreached(_)
         ) || matches!(&self.body, Body::Exchange(Exchange::Answer { .. }))
@@ -443,6 +444,15 @@ pub enum Body {
     Policy(Bytes),
     /// A question or an answer about a [snapshot](crate::requests::snapshot).
     Snapshot {
+        /// False for the question.
+        is_answer: bool,
+        /// Identifies the question. The answer returns it unchanged.
+        round: u64,
+        /// The encoded query or answer.
+        content: Bytes,
+    },
+    /// A question or an answer of a [change feed](crate::requests::feed).
+    Changes {
         /// False for the question.
         is_answer: bool,
         /// Identifies the question. The answer returns it unchanged.

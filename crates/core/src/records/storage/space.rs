@@ -39,7 +39,7 @@ impl SpaceUse {
     pub fn for_key(self, key: &[u8]) -> SpaceUse {
         match key {
             _ if !crate::records::key::is_hidden(key) => self,
-            crate::records::key::POLICY => SpaceUse::Policy,
+            _ if crate::records::key::is_of_cluster(key) => SpaceUse::Policy,
             _ if crate::records::key::is_flush_marker(key) => SpaceUse::Delete,
             _ => self,
         }

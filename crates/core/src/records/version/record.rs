@@ -215,7 +215,7 @@ impl Record {
     }
 
     /// Whether `other` includes everything in this record.
-    pub(crate) fn is_known_to(&self, other: &Record) -> bool {
+    pub fn is_known_to(&self, other: &Record) -> bool {
         let by = |record: &Record| record.retries.as_ref().map(|(by, _)| *by);
         let drops_repeat =
             self.has_dropped_repeat() && other.repeat().is_some_and(|it| it.is_named_by(self.mark));

@@ -14,7 +14,7 @@ use crate::{
     bug::Bug,
     limits::{ROUND_BACKOFF_MS, ROUND_MARGIN_MS, ROUND_RENEW_MS, ROUND_TIMEOUT_MS, ROUND_TURN_MS},
     local::replica::proposals::Acceptor,
-    local::{hints::Hints, replica::Context},
+    local::{hints::Hints, replica::Arrivals, replica::Context},
     protocol::message::{RoundStep, Watermarks},
     protocol::task::Members,
     records::slot::Slot,
@@ -86,6 +86,9 @@ impl GarbageCollector {
 
     /// Begins a round that must raise the GC watermark of the slot to at least `target`.
     pub(super) fn begin_round(&mut self, slot: Slot, target: Hlc, hints: &mut Hints, cx: &mut Context<'_>) {
+        if Arrivals::hold(slot, cx) < target {
+            return self.back_off(slot, cx);
+        }
         let asked = asked_for_floors(slot, cx);
         let down: Members = asked.iter().copied().filter(|&member| !cx.liveness.is_live(member)).collect();
         if !down.is_empty() {
@@ -304,7 +307,7 @@ impl GarbageCollector {
     fn begin_pull(&mut self, slot: Slot, cx: &mut Context<'_>) {
         let state = self.rounds.get_mut(&slot).expect("only a running round advances");
         let horizon = Hlc::from_wall_ms(cx.now.wall_ms.saturating_sub(ROUND_MARGIN_MS));
-        let upto = horizon.min(Hlc(state.floor.0.saturating_sub(1)));
+        let upto = horizon.min(Hlc(state.floor.0.saturating_sub(1))).min(Arrivals::hold(slot, cx));
         if upto < state.target {
             let blockers = state.blockers.clone();
             self.void_round(slot, cx);

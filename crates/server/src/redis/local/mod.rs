@@ -7,6 +7,7 @@ pub(super) mod authentication;
 pub(super) mod client;
 mod config;
 pub(super) mod key_reports;
+mod feeds;
 mod namespaces;
 pub(super) mod prove;
 mod reply;

@@ -1,6 +1,6 @@
 //! The commands of Redis about the server, such as `INFO`, `CLUSTER`, `TIME` and `SLOWLOG`.
 
-use super::{config, namespaces, reply::LocalReply, scripts::ScriptRunner, users};
+use super::{config, feeds, namespaces, reply::LocalReply, scripts::ScriptRunner, users};
 use crate::{
     access::namespaces::may_enter,
     driver::Driver,
@@ -55,6 +55,7 @@ pub(crate) fn run(command: ServerCommand, client: &mut Connection, driver: &Driv
         ServerCommand::Namespace(command) => {
             namespaces::run(*command, client, &driver.shared).unwrap_or_else(LocalReply::error)
         }
+        ServerCommand::Feed(command) => feeds::run(*command, &client.session, &driver.shared),
         ServerCommand::ResetStatistics => {
             match namespace {
                 Some(namespace) => driver.shared.admin.namespace_clients.reset(namespace),

@@ -42,6 +42,7 @@ pub(crate) fn cluster(snapshot: &Snapshot) -> Value {
         "hints": survey.views().flat_map(|(_, view)| &view.hints).map(|hints| hints.hints).sum::<u64>(),
         "traffic": traffic::series(snapshot),
         "last_backup_at_ms": known().filter_map(|(_, view)| view.last_backup_ms).max(),
+        "feeds": own.feeds,
         "certificate": expiry.map(|(time_ms, name)| json!({ "server": name, "expires_at_ms": time_ms })),
         "default_is_admin": own.default_user.is_admin && !own.default_user.is_local_and_open,
     })

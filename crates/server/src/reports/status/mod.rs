@@ -10,7 +10,7 @@ mod stop;
 
 pub(crate) use change::change;
 pub(crate) use owners::{SlotHealth, slot_health};
-pub(crate) use policy::{namespaces, policy};
+pub(crate) use policy::{feeds, namespaces, policy};
 pub(crate) use stop::ask_to_stop;
 
 use crate::{folder::last_backup, settings::durability_text, state::Shared};
@@ -107,6 +107,7 @@ pub(crate) fn status(shared: &Shared) -> StatusView {
         temporary_levels: shared.run_time.current().temporary_levels(),
         password_file_changed: shared.logins.password_file.has_changed(),
         last_backup_ms: last_backup::time(&shared.settings.data_dir).map(|time| time.as_millis() as u64),
+        feeds: feeds(shared, |_| true),
         namespace_slots: policy::namespace_slots(shared),
         namespaces: shared.admin.namespace_usage.of_server(&shared.policy.current().namespaces),
         namespace_list: namespaces(shared)

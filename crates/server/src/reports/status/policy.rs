@@ -1,8 +1,9 @@
 //! The answer to `CW.POLICY`.
 
 use crate::state::Shared;
-use clockwise_admin::view::{NamespaceView, PolicyChangeView, PolicyMemberView, PolicyView};
+use clockwise_admin::view::{FeedView, NamespaceView, PolicyChangeView, PolicyMemberView, PolicyView};
 use clockwise_core::records::slot::Slot;
+use clockwise_policy::FeedEntry;
 use std::collections::BTreeMap;
 
 /// The version of each member's copy, and the last changes.
@@ -67,4 +68,18 @@ pub(super) fn namespace_slots(shared: &Shared) -> Vec<u16> {
         .chain(all.removed().iter().map(|it| it.namespace))
         .map(|it| it.slot_number())
         .collect()
+}
+
+/// The change feeds that meet a condition, with their lag.
+pub(crate) fn feeds(shared: &Shared, is_shown: impl Fn(&FeedEntry) -> bool) -> Vec<FeedView> {
+    let (policy, known, wall_ms) = (shared.policy.current(), shared.feeds.get(), shared.clock.read().now.wall_ms);
+    let view = |entry: &FeedEntry| FeedView {
+        name: entry.name.clone(),
+        namespace: entry.namespace().and_then(|it| policy.namespaces.find(it)).map(|it| it.name.to_string()),
+        pattern: entry.pattern.clone(),
+        keep_ms: entry.keep_ms,
+        lag_ms: wall_ms.saturating_sub(known.get(&entry.id).map_or(entry.added_ms, |it| it.reached_ms)),
+        ended: entry.ended.clone(),
+    };
+    policy.feeds.iter().filter(|it| is_shown(it)).map(view).collect()
 }

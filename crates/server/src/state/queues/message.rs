@@ -34,6 +34,8 @@ pub(crate) enum ShardMessage {
     List { from: u16, ticket: Ticket, request: ListRequest },
     /// A client of another shard asks about a snapshot of a cell of this shard.
     Snapshot { from: u16, ticket: Ticket, query: Box<clockwise_core::requests::snapshot::SnapshotQuery> },
+    /// Requests of a change feed for cells of this shard.
+    Feed(Vec<(clockwise_commands::feed::FeedRequest, tokio::sync::oneshot::Sender<Outcome>)>),
     /// The answer to a request of this shard.
     Reply { ticket: Ticket, outcome: Outcome },
     /// A thread that is not a shard asks for a key of this shard.

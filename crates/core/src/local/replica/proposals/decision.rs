@@ -9,7 +9,7 @@ use crate::{
     limits::{EARLY_OWNERS, RECORD_BYTES},
     local::replica::Trees,
     local::replica::record::SCRATCH_BYTES,
-    local::replica::{Context, NameIndexes, SlowReason, size},
+    local::replica::{Arrivals, Context, NameIndexes, SlowReason, size},
     protocol::request::Level,
     records::slot::Slot,
     records::storage::{Mutation, Similarity, SpaceUse},
@@ -127,10 +127,11 @@ pub(crate) fn enter_write(
             note_base(slot, write, part, cx);
         }
         let put = Mutation::Put { key, record: &record, live, sums: &sums };
-        lsn = Some(match resize {
+        let applied = *lsn.insert(match resize {
             Some(resize) => cx.store.apply_decided(slot, &[put, resize]),
             None => cx.store.apply_decided(slot, &[put]),
         });
+        Arrivals::note(slot, key, &record, applied, cx);
         if write.has_value() {
             cx.value_stored(slot, key, &record);
         }

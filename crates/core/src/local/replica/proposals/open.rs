@@ -101,6 +101,16 @@ impl Acceptor {
                 .is_some_and(|it| !it.is_learned && it.ties_with(mark) && !cx.config.bug.is(Bug::TiesIgnored))
     }
 
+    /// No accepted proposal of a cell is older. 0 until the stored ones are read.
+    pub(crate) fn oldest_of_cell(cell: u16, cx: &Context<'_>) -> Hlc {
+        let acceptor = &cx.replica.acceptor;
+        if acceptor.unread.as_ref().is_none_or(|unread| !unread.is_empty()) {
+            return Hlc::ZERO;
+        }
+        let held = acceptor.proposals.iter().filter(|(slot, _)| slot.cell() == cell);
+        held.map(|(slot, it)| held::gc_limit(slot, it, cx)).min().unwrap_or(Hlc(u64::MAX))
+    }
+
     /// The time of the oldest accepted proposal in a slot. A GC round must stay below that time.
     pub(crate) fn oldest_proposal(slot: Slot, cx: &Context<'_>) -> Option<Hlc> {
         cx.replica.acceptor.proposals.of_slot(slot).iter().map(|it| held::gc_limit(slot, it, cx)).min()

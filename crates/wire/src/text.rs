@@ -1,0 +1,10 @@
+//! Tells text from other bytes.
+
+/// Whether bytes need no base64: they are UTF-8 without control characters other than tab, CR and LF. Escapes of the others would
+/// take six bytes each, and some would reach a terminal unescaped.
+pub fn is_text(bytes: &[u8]) -> bool {
+    // Most text is printable ASCII, and a fold without a branch is vectorised.
+    let is_printable = bytes.iter().fold(true, |all, byte| all & (b' '..=b'~').contains(byte));
+    let is_plain = |c: char| !c.is_control() || matches!(c, '\t' | '\r' | '\n');
+    is_printable || core::str::from_utf8(bytes).is_ok_and(|text| text.chars().all(is_plain))
+}
