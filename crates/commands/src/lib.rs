@@ -111,9 +111,9 @@ pub use command::{
     keyspace::{Cursor, KeyspaceCommand, Scan},
     pubsub::{PubSubCommand, PubSubQuery, Topic, TrackingCommand, TrackingMode, TrackingOptions},
     server::{
-        AdminCommand, ClusterCommand, CommandQuery, ConfigCommand, FeedCommand, FeedQuery, FeedStart, LayoutCommand, ListFilter,
-        NamespaceCommand, NamespaceLimits, ScaleCommand, ScriptCommand, ServerCommand, SlowLogCommand,
-        UserCommand,
+        AdminCommand, ClusterCommand, CommandQuery, ConfigCommand, FeedCommand, FeedQuery, FeedStart,
+        LayoutCommand, ListFilter, NamespaceCommand, NamespaceLimits, ScaleCommand, ScriptCommand,
+        ServerCommand, SlowLogCommand, UserCommand,
     },
     spec::{CommandSpec, KeyRead},
 };

@@ -30,14 +30,17 @@ impl Coding {
     /// For the names in a stream's groups. `None` for other types.
     pub fn of_state(state: Option<&StreamState>) -> Coding {
         let groups = state.iter().flat_map(|state| &state.groups);
-        Coding { is_text: true }.and(groups.flat_map(|(name, group)| group.consumers.keys().chain([name])).map(|it| &it[..]))
+        Coding { is_text: true }
+            .and(groups.flat_map(|(name, group)| group.consumers.keys().chain([name])).map(|it| &it[..]))
     }
 
     /// The coding that also suits these items.
     #[must_use]
     pub fn and_items(self, items: &Collection) -> Coding {
         match items.kind() {
-            ValueType::Stream => self.and(items.iter().map_while(StreamEntry::of).flat_map(StreamEntry::strings)),
+            ValueType::Stream => {
+                self.and(items.iter().map_while(StreamEntry::of).flat_map(StreamEntry::strings))
+            }
             ValueType::Hash => self.and(items.iter().flat_map(|item| [item.key, item.value])),
             _ => self.and(items.iter().map(|item| item.key)),
         }
@@ -51,7 +54,9 @@ impl Coding {
     }
 
     fn put_name(self, out: &mut Vec<u8>, name: &str) {
-        ["\"", name, if self.is_text { "\":" } else { "_base64\":" }].into_iter().for_each(|it| out.extend(it.as_bytes()));
+        ["\"", name, if self.is_text { "\":" } else { "_base64\":" }]
+            .into_iter()
+            .for_each(|it| out.extend(it.as_bytes()));
     }
 
     fn put_string(self, out: &mut Vec<u8>, bytes: &[u8]) {
@@ -131,7 +136,9 @@ impl ItemWriter {
 
     /// Writes further items. Of a stream, only the entries.
     pub fn put(&mut self, out: &mut Vec<u8>, items: &Collection) {
-        for item in items.iter().take_while(|it| self.kind != ValueType::Stream || StreamEntry::of(*it).is_some()) {
+        for item in
+            items.iter().take_while(|it| self.kind != ValueType::Stream || StreamEntry::of(*it).is_some())
+        {
             out.extend((!core::mem::take(&mut self.is_empty)).then_some(b','));
             put_item(out, self.kind, item, self.coding);
         }
@@ -167,7 +174,8 @@ fn put_item(out: &mut Vec<u8>, kind: ValueType, item: Item<'_>, coding: Coding) 
             out.extend(b"{\"member\":");
             coding.put_string(out, item.key);
             // JSON has no infinite numbers.
-            let (quote, score): (_, String) = (if item.score().is_finite() { "" } else { "\"" }, Score::text(item.score()));
+            let (quote, score): (_, String) =
+                (if item.score().is_finite() { "" } else { "\"" }, Score::text(item.score()));
             [",\"score\":", quote, &score, quote, "}"].into_iter().for_each(|it| out.extend(it.as_bytes()));
         }
         _ => coding.put_string(out, item.key),
@@ -175,7 +183,9 @@ fn put_item(out: &mut Vec<u8>, kind: ValueType, item: Item<'_>, coding: Coding) 
 }
 
 fn group_json(name: &[u8], group: &GroupState, coding: Coding) -> serde_json::Value {
-    let consumers = group.consumers.iter().map(|(name, it)| json!({"name": coding.string(name), "seen_ms": it.seen_ms, "active_ms": it.active_ms}));
+    let consumers = group.consumers.iter().map(
+        |(name, it)| json!({"name": coding.string(name), "seen_ms": it.seen_ms, "active_ms": it.active_ms}),
+    );
     let pending = group.pending.iter().map(|(id, it)| {
         json!({"id": id.to_string(), "consumer": coding.string(&it.consumer), "delivered_ms": it.delivered_ms, "deliveries": it.deliveries})
     });

@@ -107,7 +107,9 @@ impl PolicyEdit {
             PolicyEdit::Namespace(edit) => edit
                 .apply(&mut namespaces, &mut users, stamp.time_ms, stamp.id)
                 .map_err(EditError::Refused)?,
-            PolicyEdit::Feed(edit) => feeds.apply(edit, stamp.time_ms, stamp.id).map_err(EditError::Refused)?,
+            PolicyEdit::Feed(edit) => {
+                feeds.apply(edit, stamp.time_ms, stamp.id).map_err(EditError::Refused)?
+            }
             PolicyEdit::DeleteUsers(names) => count = Some(users.delete(names).map_err(EditError::Refused)?),
             PolicyEdit::SetSettings(changes) => {
                 for (name, text) in changes {
@@ -119,15 +121,18 @@ impl PolicyEdit {
             }
         }
         feeds.keep_those_of(&namespaces);
-        let [before, after] =
-            [(&policy.users, &policy.settings, &policy.namespaces, &policy.feeds), (&users, &settings, &namespaces, &feeds)]
-                .map(|content| serde_json::to_vec(&content).expect("all keys of maps are strings"));
+        let [before, after] = [
+            (&policy.users, &policy.settings, &policy.namespaces, &policy.feeds),
+            (&users, &settings, &namespaces, &feeds),
+        ]
+        .map(|content| serde_json::to_vec(&content).expect("all keys of maps are strings"));
         if after.len() > CONTENT_BYTES.max(before.len()) {
             return Err(too_large());
         }
         if after != before {
             let summary = shortened(&self.summary(&policy.users));
-            (policy.users, policy.settings, policy.namespaces, policy.feeds) = (users, settings, namespaces, feeds);
+            (policy.users, policy.settings, policy.namespaces, policy.feeds) =
+                (users, settings, namespaces, feeds);
             let PolicyVersion { epoch, number, .. } = policy.version;
             let number = number.saturating_add(1);
             policy.version = PolicyVersion { epoch: epoch.max(stamp.epoch), number, id: stamp.id };

@@ -105,12 +105,23 @@ impl Feeds {
                 let is_full = self.0.len() >= FEEDS;
                 match self.0.iter_mut().find(|it| is_named(it)) {
                     Some(same) if same.pattern == pattern => same.keep_ms = keep_ms,
-                    Some(_) => return Err(format!("ERR the feed {name} has another pattern: remove it first")),
+                    Some(_) => {
+                        return Err(format!("ERR the feed {name} has another pattern: remove it first"));
+                    }
                     None if is_full => return Err(format!("ERR a cluster can have at most {FEEDS} feeds")),
                     None => {
                         let namespace = namespace.map(|it| (it.id(), it.slot_number()));
                         let (added_ms, ended, later) = (time_ms, None, Map::new());
-                        self.0.push(FeedEntry { name, id, namespace, pattern, keep_ms, added_ms, ended, later });
+                        self.0.push(FeedEntry {
+                            name,
+                            id,
+                            namespace,
+                            pattern,
+                            keep_ms,
+                            added_ms,
+                            ended,
+                            later,
+                        });
                     }
                 }
             }
@@ -119,7 +130,10 @@ impl Feeds {
                 self.0.retain(|it| it.id != id);
             }
             FeedEdit::End(id, why) => {
-                self.0.iter_mut().filter(|it| it.id == id).for_each(|it| _ = it.ended.get_or_insert(why.clone()));
+                self.0
+                    .iter_mut()
+                    .filter(|it| it.id == id)
+                    .for_each(|it| _ = it.ended.get_or_insert(why.clone()));
             }
         }
         Ok(())

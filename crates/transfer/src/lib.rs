@@ -17,11 +17,13 @@
 //! | [`follow`] | keeping a cluster equal to a Redis, and comparing both |
 //! | [`progress`], [`pace`] | how far a transfer is, and how fast it may go |
 //! | [`to_redis`], [`acl_file`] | writing entries to a Redis; reading the users of one |
+//! | [`changes`] | consuming a change feed |
 //! | [`backup`], [`storage`], [`utc`] | backups of a cluster; folders and S3; times as text |
 #![forbid(unsafe_code)]
 
 pub mod acl_file;
 pub mod backup;
+pub mod changes;
 pub mod cluster;
 pub mod entry;
 mod error;

@@ -4,6 +4,7 @@
 
 use crate::{Cluster, Error, ErrorKind, Progress, ReplyError, Result, cluster::AVOID_FAILED};
 use clockwise_admin::{amounts::span, client::Client};
+use clockwise_wire::resp::Reply;
 use std::{
     thread,
     time::{Duration, Instant},
@@ -137,5 +138,12 @@ impl Retry {
                 }
             }
         }
+    }
+}
+
+impl Cluster {
+    /// Sends an idempotent command to any server that answers.
+    pub fn call(&self, words: &[&str]) -> Result<Reply> {
+        Retry::new(self, &Progress::default()).call(|client| client.call_words(words))
     }
 }

@@ -98,8 +98,14 @@ impl PageContent {
     pub fn of(kind: ValueType, page: &Bytes) -> Option<PageContent> {
         let order = Order::all(kind)[0];
         match Node::decode(kind, order, page)?.0 {
-            Node::Inner(inner) => Some(PageContent::Pages(inner.children.iter().map(|it| it.number).collect())),
-            Node::Leaf(items) if order == Order::Score && !items.iter().is_sorted_by(|a, b| score_order(a, b).is_le()) => None,
+            Node::Inner(inner) => {
+                Some(PageContent::Pages(inner.children.iter().map(|it| it.number).collect()))
+            }
+            Node::Leaf(items)
+                if order == Order::Score && !items.iter().is_sorted_by(|a, b| score_order(a, b).is_le()) =>
+            {
+                None
+            }
             Node::Leaf(items) => Some(PageContent::Items(items)),
         }
     }

@@ -24,21 +24,33 @@ pub(crate) static CW_CHANGES: CommandSpec = command("cw.changes", Group::Generic
     .docs("0.7.0", "Feeds that deliver the latest state of each changed key")
     .complexity("Depends on subcommand.")
     .subcommands(&[
-        row("cw.changes|ack", READS, "Stores the position of a consumer, so that older deletes may be forgotten")
-            .args(4, "name position")
-            .parse(|args| {
-                let position = FeedStart::position(args.get(3).unwrap_or_default()).map_err(refusal)?;
-                Ok(FeedCommand::Acknowledge(name(args)?, position).into())
-            }),
+        row(
+            "cw.changes|ack",
+            READS,
+            "Stores the position of a consumer, so that older deletes may be forgotten",
+        )
+        .args(4, "name position")
+        .parse(|args| {
+            let position = FeedStart::position(args.get(3).unwrap_or_default()).map_err(refusal)?;
+            Ok(FeedCommand::Acknowledge(name(args)?, position).into())
+        }),
         row("cw.changes|add", ADMIN, "Makes a feed of the connection's keyspace")
             .args(-3, "name [MATCH pattern] [KEEP milliseconds]")
             .parse(parse_add),
-        row("cw.changes|list", READS, "Answers the feeds of the connection's keyspace with their lag, as JSON")
-            .parse(|_| Ok(FeedCommand::List.into())),
-        row("cw.changes|read", READS, "Answers a position, the changes up to it as lines of JSON, and the lag")
-            .args(-3, "name [FROM position|START] [SLOTS first-last] [COUNT count] [BLOCK milliseconds]")
-            .complexity("O(N) for N changes")
-            .parse(parse_read),
+        row(
+            "cw.changes|list",
+            READS,
+            "Answers the feeds of the connection's keyspace with their lag, as JSON",
+        )
+        .parse(|_| Ok(FeedCommand::List.into())),
+        row(
+            "cw.changes|read",
+            READS,
+            "Answers a position, the changes up to it as lines of JSON, and the lag",
+        )
+        .args(-3, "name [FROM position|START] [SLOTS first-last] [COUNT count] [BLOCK milliseconds]")
+        .complexity("O(N) for N changes")
+        .parse(parse_read),
         row("cw.changes|remove", ADMIN, "Deletes a feed")
             .args(3, "name")
             .parse(|args| Ok(FeedCommand::Remove(name(args)?).into())),
@@ -103,10 +115,14 @@ impl FeedQuery {
             "slots" => {
                 let slot = |text: &[u8]| Slot::new(decimal::parse_u64(text)?.try_into().ok()?);
                 let mut ends = text.splitn(2, |byte| *byte == b'-').map(slot);
-                let range = ends.next().flatten().zip(ends.next().flatten()).filter(|(first, last)| first <= last);
+                let range =
+                    ends.next().flatten().zip(ends.next().flatten()).filter(|(first, last)| first <= last);
                 self.slots = Some(range.ok_or("slots must be a range within 0-16383, such as 0-8191")?);
             }
-            "count" => self.count = decimal::parse_u64(text).filter(|it| *it > 0).ok_or("count must be a number from 1")?,
+            "count" => {
+                self.count =
+                    decimal::parse_u64(text).filter(|it| *it > 0).ok_or("count must be a number from 1")?
+            }
             _ => self.block_ms = decimal::parse_u64(text).ok_or("block must be a number of milliseconds")?,
         }
         Ok(())

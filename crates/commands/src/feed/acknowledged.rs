@@ -44,11 +44,18 @@ impl Acknowledged {
 
     /// Reads them from a majority.
     pub async fn read(cluster: &impl FeedCluster, feed: &Feed) -> Result<Acknowledged, FeedError> {
-        Acknowledged::of(feed, &get_all(cluster, vec![key::feed_positions(feed.id)], Level::MAJORITY).await.remove(0)?)
+        Acknowledged::of(
+            feed,
+            &get_all(cluster, vec![key::feed_positions(feed.id)], Level::MAJORITY).await.remove(0)?,
+        )
     }
 
     /// Stores a position for its slots, unless the same consumer has stored a later one.
-    pub async fn add(cluster: &impl FeedCluster, feed: &Feed, position: &FeedPosition) -> Result<(), FeedError> {
+    pub async fn add(
+        cluster: &impl FeedCluster,
+        feed: &Feed,
+        position: &FeedPosition,
+    ) -> Result<(), FeedError> {
         let key = key::feed_positions(feed.id);
         let mut record = get_all(cluster, vec![key.clone()], Level::MAJORITY).await.remove(0)?;
         for _ in 0..TRIES {
@@ -75,7 +82,9 @@ impl Acknowledged {
 
     fn with(self, new: &FeedPosition) -> Acknowledged {
         let is_later = |old: &FeedPosition| {
-            old.slots == new.slots && old.cells[0].birth() == new.cells[0].birth() && old.reached_ms() > new.reached_ms()
+            old.slots == new.slots
+                && old.cells[0].birth() == new.cells[0].birth()
+                && old.reached_ms() > new.reached_ms()
         };
         if self.0.iter().any(is_later) {
             return self;
@@ -85,7 +94,8 @@ impl Acknowledged {
         for old in self.0 {
             let (from, to) = (i32::from(old.slots.0.number()), i32::from(old.slots.1.number()));
             let slot = |number: i32| Slot::new(number as u16).expect("it lies within the old range");
-            let rests = [(from, to.min(first - 1)), (from.max(last + 1), to)].into_iter().filter(|(a, b)| a <= b);
+            let rests =
+                [(from, to.min(first - 1)), (from.max(last + 1), to)].into_iter().filter(|(a, b)| a <= b);
             all.extend(rests.map(|(a, b)| FeedPosition { slots: (slot(a), slot(b)), ..old.clone() }));
         }
         all.sort_by_key(|it| it.slots);

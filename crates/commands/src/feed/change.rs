@@ -26,7 +26,10 @@ impl FeedVersion {
         let ranges = record.seen.ranges().iter().filter(|range| !(is_namespaced && range.actor.decides()));
         let dots = ranges.fold(0, |sum: u64, range| sum.saturating_add(range.hi - range.lo + 1));
         FeedVersion(match is_namespaced {
-            true => record.last_decided().map_or(0, |dot| FeedVersion::of_dot(dot).0) | u128::from(dots.min(u32::MAX.into())),
+            true => {
+                record.last_decided().map_or(0, |dot| FeedVersion::of_dot(dot).0)
+                    | u128::from(dots.min(u32::MAX.into()))
+            }
             false => u128::from(record.hi.0) << 64 | u128::from(dots),
         })
     }

@@ -1,6 +1,9 @@
 //! A consumer's place in a feed. `docs/internals/formats/feed.md` has the bytes.
 
-use super::{change::FeedVersion, source::{Feed, FeedError}};
+use super::{
+    change::FeedVersion,
+    source::{Feed, FeedError},
+};
 use alloc::{string::String, vec, vec::Vec};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use bytes::Bytes;
@@ -47,7 +50,8 @@ impl FeedPosition {
 
     /// Fails unless this is a position in that feed.
     pub fn of(self, feed: &Feed) -> Result<FeedPosition, FeedError> {
-        let fits = self.feed == feed.id && self.cells.len() == FeedPosition::first(feed, self.slots).cells.len();
+        let fits =
+            self.feed == feed.id && self.cells.len() == FeedPosition::first(feed, self.slots).cells.len();
         let why = "the position is of another feed, or of an earlier one with this name. Empty the consumer's copy, and read from the start";
         if fits { Ok(self) } else { Err(FeedError::Lost(why.into())) }
     }
@@ -71,7 +75,9 @@ impl FeedPosition {
         out.extend([VERSION, self.skips_past.into(), self.cells.len() as u8]);
         out.extend(self.feed.to_le_bytes());
         let (high, low) = ((self.flushed.0 >> 64) as u64, self.flushed.0 as u64);
-        [self.slots.0.number().into(), self.slots.1.number().into(), high, low].into_iter().for_each(|it| put_u64(out, it));
+        [self.slots.0.number().into(), self.slots.1.number().into(), high, low]
+            .into_iter()
+            .for_each(|it| put_u64(out, it));
         for same in self.cells.chunk_by(PartialEq::eq) {
             out.push(same.len() as u8);
             same[0].encode(out);

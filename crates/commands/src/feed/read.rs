@@ -98,7 +98,8 @@ impl<C: FeedCluster> FeedRead<'_, C> {
         let selection = Selection { namespace: self.feed.namespace, slots: position.slots, prefix };
         let is_selected = |key: &[u8]| match StoredKey::parse(key) {
             StoredKey::Client(database, name)
-                if database.namespace() == self.feed.namespace && pattern.as_ref().is_none_or(|it| it.matches(name)) =>
+                if database.namespace() == self.feed.namespace
+                    && pattern.as_ref().is_none_or(|it| it.matches(name)) =>
             {
                 if (self.may_read)(database, name) { Ok(true) } else { Err(FeedError::Forbidden) }
             }
@@ -112,7 +113,8 @@ impl<C: FeedCluster> FeedRead<'_, C> {
             let mut pages = self.take_pages(&batch.position, &due, &selection, is_selected).await?;
             let trees = self.trees(&pages, is_selected).await?;
             for page in &mut pages {
-                let is_wanted = |(slot, id): (Slot, PageId)| id.number == 0 || trees.contains_key(&(slot, id.generation));
+                let is_wanted =
+                    |(slot, id): (Slot, PageId)| id.number == 0 || trees.contains_key(&(slot, id.generation));
                 page.keys.retain(|it| page_of(&it.key).is_none_or(is_wanted));
             }
             self.settle(&mut pages).await?;
@@ -138,7 +140,13 @@ impl<C: FeedCluster> FeedRead<'_, C> {
         let query = |cell: &usize| {
             let number = self.feed.namespace.map_or(*cell as u16, |it| Slot::from(it).cell());
             let first = Slot::new(number).expect("a cell has the number of its first slot");
-            FeedRequest::Changes(ChangesQuery::new(first, position.cells[*cell].clone(), selection.clone(), rows, wall_ms))
+            FeedRequest::Changes(ChangesQuery::new(
+                first,
+                position.cells[*cell].clone(),
+                selection.clone(),
+                rows,
+                wall_ms,
+            ))
         };
         let outcomes = self.cluster.send(cells.iter().map(query).collect()).await;
         let (mut pages, mut bytes, mut reads) = (Vec::new(), 0, 0);
@@ -184,7 +192,8 @@ impl<C: FeedCluster> FeedRead<'_, C> {
             }
         }
         let (keys, mut trees) = (owned.iter().map(|(_, key)| key.clone()).collect(), Trees::new());
-        for ((name, key), record) in owned.into_iter().zip(get_all(self.cluster, keys, Level::MAJORITY).await) {
+        for ((name, key), record) in owned.into_iter().zip(get_all(self.cluster, keys, Level::MAJORITY).await)
+        {
             let mut roots = record?.versions.into_iter().filter_map(|version| Root::of(&version.entry()?));
             trees.extend(roots.find(|root| root.generation() == name.1).map(|root| (name, (key, root))));
         }
@@ -201,14 +210,20 @@ impl<C: FeedCluster> FeedRead<'_, C> {
             Vec::from_iter(places.iter().map(|(at, row)| pages[*at].keys[*row].key.clone()))
         };
         let mut unheard = Vec::new();
-        for (&(at, row), record) in places.iter().zip(get_all(self.cluster, keys(&places, pages), Level::MAJORITY).await) {
+        for (&(at, row), record) in
+            places.iter().zip(get_all(self.cluster, keys(&places, pages), Level::MAJORITY).await)
+        {
             let changed = &mut pages[at].keys[row];
             let listed = core::mem::replace(&mut changed.record, record?);
-            unheard.extend((!changed.witnesses.is_empty() && !listed.is_known_to(&changed.record)).then_some((at, row)));
+            unheard.extend(
+                (!changed.witnesses.is_empty() && !listed.is_known_to(&changed.record)).then_some((at, row)),
+            );
         }
         // An owner outside that majority has a write that may yet spread.
         let all = Level { need: Need::All, strict: true };
-        for (&(at, row), record) in unheard.iter().zip(get_all(self.cluster, keys(&unheard, pages), all).await) {
+        for (&(at, row), record) in
+            unheard.iter().zip(get_all(self.cluster, keys(&unheard, pages), all).await)
+        {
             let TakenPage { keys, position, .. } = &mut pages[at];
             match record {
                 Ok(record) => keys[row].record = record,
@@ -225,7 +240,8 @@ impl<C: FeedCluster> FeedRead<'_, C> {
             let version = FeedVersion::of(record, self.feed.namespace.is_some());
             if StoredKey::parse(key) != StoredKey::Internal {
                 // The consumer hides expired values by its own clock, so a wrong clock here loses none.
-                let values = Vec::from_iter(record.siblings(0).iter().filter_map(|it| Some((it.entry()?, it.kind))));
+                let values =
+                    Vec::from_iter(record.siblings(0).iter().filter_map(|it| Some((it.entry()?, it.kind))));
                 if !record.is_empty() && (!is_at_start || record.plain(wall_ms).is_some()) {
                     batch.changes.push(FeedChange::Key(key.clone(), version, values));
                 }
@@ -240,9 +256,14 @@ impl<C: FeedCluster> FeedRead<'_, C> {
                 None => batch.changes.push(FeedChange::TreeGone(slot, id.generation)),
                 // A new header means a new key for the collection, whose old pages the consumer may lack.
                 Some((_, root)) if id.number == 0 => {
-                    let listed = keys[at + 1..].iter().take_while(|it| page_of(&it.key).is_some_and(|it| it.1.generation == id.generation));
-                    let is_listed = |it: &&ChangedKey| it.record.has_value() && it.key != PageId::free_list(id.generation).key(slot);
-                    let is_whole = position.has_all_pages() || listed.filter(is_listed).count() >= root.pages();
+                    let listed = keys[at + 1..]
+                        .iter()
+                        .take_while(|it| page_of(&it.key).is_some_and(|it| it.1.generation == id.generation));
+                    let is_listed = |it: &&ChangedKey| {
+                        it.record.has_value() && it.key != PageId::free_list(id.generation).key(slot)
+                    };
+                    let is_whole =
+                        position.has_all_pages() || listed.filter(is_listed).count() >= root.pages();
                     if !is_whole && !self.bug.is(Bug::FeedIgnoresRenames) {
                         batch.position.cells[cell] = position.before_pages(key);
                         return Ok(());
@@ -251,7 +272,13 @@ impl<C: FeedCluster> FeedRead<'_, C> {
                 Some((owner, root)) => {
                     let content = record.value(0).map(|page| PageContent::of(root.kind(), &page.bytes));
                     if !matches!((&content, is_at_start), (Some(None), _) | (None, true)) {
-                        batch.changes.push(FeedChange::Page(owner.clone(), root.kind(), id, version, content.flatten()));
+                        batch.changes.push(FeedChange::Page(
+                            owner.clone(),
+                            root.kind(),
+                            id,
+                            version,
+                            content.flatten(),
+                        ));
                     }
                 }
             }
@@ -268,7 +295,10 @@ impl<C: FeedCluster> FeedRead<'_, C> {
         let marker = FlushMarker::of(marker).or(Err(FeedError::Failed(Failure::mismatch())))?;
         let FeedPosition { flushed, skips_past, cells, .. } = &mut batch.position;
         let (delivered, birth) = (*flushed, cells[0].birth());
-        let own = marker.iter().flat_map(FlushMarker::cutoffs).filter(|(it, _)| it.namespace() == self.feed.namespace);
+        let own = marker
+            .iter()
+            .flat_map(FlushMarker::cutoffs)
+            .filter(|(it, _)| it.namespace() == self.feed.namespace);
         for (database, cutoff) in own.filter(|_| !self.bug.is(Bug::FeedWithoutFlushes)) {
             // The number of a proposal is a time.
             let (version, is_past) = (FeedVersion::of_dot(cutoff), *skips_past && cutoff.counter < birth.0);

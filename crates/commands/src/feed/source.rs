@@ -103,6 +103,8 @@ pub(super) async fn get_all(
 ) -> Vec<Result<Record, FeedError>> {
     let requests = Vec::from_iter(keys.into_iter().map(|key| FeedRequest::of(key, Op::Get, level)));
     let outcomes = if requests.is_empty() { Vec::new() } else { cluster.send(requests).await };
-    let record = |outcome| if let Outcome::Read(read) = outcome { Ok(read.record) } else { Err(FeedError::of(&outcome)) };
+    let record = |outcome| {
+        if let Outcome::Read(read) = outcome { Ok(read.record) } else { Err(FeedError::of(&outcome)) }
+    };
     outcomes.into_iter().map(record).collect()
 }

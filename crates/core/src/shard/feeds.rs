@@ -15,7 +15,14 @@ use alloc::vec::Vec;
 impl Shard {
     /// A reader's question about a cell of this shard. The reply of the [`Outcome::Changed`](crate::protocol::request::Outcome::Changed)
     /// is a [`ChangePage`](crate::requests::feed::ChangePage).
-    pub fn on_changes(&mut self, ticket: Ticket, query: ChangesQuery, now: Now, store: &mut dyn Storage, out: &mut Outbox) {
+    pub fn on_changes(
+        &mut self,
+        ticket: Ticket,
+        query: ChangesQuery,
+        now: Now,
+        store: &mut dyn Storage,
+        out: &mut Outbox,
+    ) {
         self.input(now, store, out, |machines, cx| machines.feeds.begin(ticket, query, &machines.hints, cx));
     }
 
@@ -27,7 +34,9 @@ impl Shard {
 
 pub(super) fn receive(machines: &mut Machines, from: MemberNumber, message: Message, cx: &mut Context<'_>) {
     match (message.body, message.slot) {
-        (Body::Changes { is_answer: true, round, content }, _) => machines.feeds.answered(from, round, content, cx),
+        (Body::Changes { is_answer: true, round, content }, _) => {
+            machines.feeds.answered(from, round, content, cx)
+        }
         (Body::Changes { round, content, .. }, Some(cell)) => {
             machines.feeds.asked((from, round, cell), (message.epoch, content), &machines.hints, cx);
         }

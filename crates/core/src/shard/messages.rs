@@ -466,7 +466,9 @@ impl Machines {
                 message.slot.into_iter().for_each(|slot| self.exchange_unsent(peer, (slot, exchange), cx))
             }
             Body::Snapshot { is_answer: false, round, .. } => self.snapshots.unsent(peer, *round),
-            Body::Changes { is_answer: false, round, .. } => self.feeds.answered(peer, *round, Default::default(), cx),
+            Body::Changes { is_answer: false, round, .. } => {
+                self.feeds.answered(peer, *round, Default::default(), cx)
+            }
             Body::Rounds(_) => self.gc.peer_lost(peer, cx),
             Body::Deliver { op, .. } if self.rebuilds.salvage_failed(*op, cx) => {}
             Body::Deliver { op, .. } => self.hints.delivery_failed(*op, peer, cx.now.mono_ms),

@@ -113,7 +113,9 @@ impl ChangesAction {
                 let mut words = vec!["ADD", &name, "KEEP", &keep];
                 words.extend(pattern.iter().flat_map(|pattern| ["MATCH", pattern]));
                 edit(&keyspace, &words)?;
-                out::done(format!("the feed {name} is added: `clockwise changes read {name} --from-start` reads it"))
+                out::done(format!(
+                    "the feed {name} is added: `clockwise changes read {name} --from-start` reads it"
+                ))
             }
             ChangesAction::List { json, keyspace } => {
                 let feeds: Vec<FeedView> = keyspace.server().connect()?.json(&[b"CW.CHANGES", b"LIST"])?;
@@ -133,7 +135,8 @@ impl ChangesAction {
 
 fn edit(keyspace: &KeyspaceFlags, words: &[&str]) -> CommandResult<()> {
     let server = keyspace.server();
-    let cluster = Cluster::connect(&server.server, &server.credentials()?)?.with_patience(Duration::from_secs(15));
+    let cluster =
+        Cluster::connect(&server.server, &server.credentials()?)?.with_patience(Duration::from_secs(15));
     Ok(cluster.call(&[&["CW.CHANGES"], words].concat()).map(drop)?)
 }
 
@@ -158,8 +161,10 @@ impl ChangeSink for Printer {
         text.extend(format!("\n{{\"position\":\"{position}\"}}\n").as_bytes());
         // A closed pipe must be an error here, or lines that nobody has got would be acknowledged.
         let mut output = std::io::stdout().lock();
-        let written = std::io::Write::write_all(&mut output, &text).and_then(|()| std::io::Write::flush(&mut output));
-        written.map_err(|error| Error { kind: ErrorKind::Local, message: format!("standard output: {error}") })
+        let written =
+            std::io::Write::write_all(&mut output, &text).and_then(|()| std::io::Write::flush(&mut output));
+        written
+            .map_err(|error| Error { kind: ErrorKind::Local, message: format!("standard output: {error}") })
     }
 }
 
@@ -167,7 +172,8 @@ impl ReadFlags {
     fn run(self) -> CommandResult {
         let server = self.keyspace.server();
         let cluster = Cluster::connect(&server.server, &server.credentials()?)?;
-        let (cluster, line) = (cluster.with_patience(Duration::from_millis(self.retry_for)), ProgressLine::start(false));
+        let (cluster, line) =
+            (cluster.with_patience(Duration::from_millis(self.retry_for)), ProgressLine::start(false));
         let mut sink = self.sink(&cluster, &line.progress())?;
         let consumer = Consumer {
             name: self.name,
@@ -178,15 +184,25 @@ impl ReadFlags {
         };
         let count = consumer.run(&cluster, &line.progress(), &mut *sink)?;
         match self.stream {
-            Some(stream) => out::done(format!("Added {} to the stream {stream}.", out::counted(count, "change"))),
+            Some(stream) => {
+                out::done(format!("Added {} to the stream {stream}.", out::counted(count, "change")))
+            }
             None => Ok(ExitCode::SUCCESS),
         }
     }
 
     fn sink(&self, cluster: &Cluster, progress: &Progress) -> CommandResult<Box<dyn ChangeSink>> {
-        let Some((url, stream)) = self.to.as_ref().zip(self.stream.as_ref()) else { return Ok(Box::new(Printer)) };
+        let Some((url, stream)) = self.to.as_ref().zip(self.stream.as_ref()) else {
+            return Ok(Box::new(Printer));
+        };
         let url = parse_redis_url("--to", url)?;
-        let credentials = Credentials { database: url.database.unwrap_or(0), ..self.target.credentials(&url)? };
-        Ok(Box::new(StreamSink::connect((&url.servers[0], credentials), (stream, self.max_length), cluster, progress)?))
+        let credentials =
+            Credentials { database: url.database.unwrap_or(0), ..self.target.credentials(&url)? };
+        Ok(Box::new(StreamSink::connect(
+            (&url.servers[0], credentials),
+            (stream, self.max_length),
+            cluster,
+            progress,
+        )?))
     }
 }

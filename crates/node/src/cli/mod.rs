@@ -6,6 +6,7 @@
 mod autoscale;
 mod backup;
 mod backups;
+mod changes;
 mod check;
 mod cluster;
 mod collections;
@@ -109,6 +110,9 @@ enum Command {
     /// Make a cluster secret or a backup key
     #[command(subcommand)]
     Secret(secret::SecretCommand),
+    /// Add, read and remove feeds of the changes to keys
+    #[command(subcommand)]
+    Changes(changes::ChangesAction),
     /// Back up a cluster to a folder or to S3
     Backup(Box<backup::Backup>),
     /// List, verify and prune backups
@@ -165,6 +169,7 @@ fn run_command(command: Command) -> out::CommandResult {
         Command::Rejoin(rejoin) => rejoin.run(),
         Command::Meet(meet) => meet.run(),
         Command::Secret(secret) => secret.run(),
+        Command::Changes(changes) => changes.run(),
         Command::Backup(backup) => backup.run(),
         Command::Backups(backups) => backups.run(),
         Command::Restore(restore) => restore.run(),

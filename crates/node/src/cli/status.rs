@@ -11,7 +11,7 @@ use clockwise_admin::{
     names::find_member,
     replicas::shown,
     survey::{StatusReply, Survey, Surveyed, ask_first},
-    view::{HintsView, MemberView, MetricGroup, StatusView},
+    view::{FeedView, HintsView, MemberView, MetricGroup, StatusView},
 };
 use clockwise_tls::{format_time, now_s};
 use serde_json::{Value, json};

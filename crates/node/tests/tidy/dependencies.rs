@@ -31,7 +31,17 @@ const ALLOWED: [(&str, &[&str], Outside); 16] = [
     (
         "commands",
         &["core", "wire"],
-        Outside::Only(&["base64", "bytes", "hashbrown", "hex", "memchr", "serde", "serde_json", "slab", "smallvec"]),
+        Outside::Only(&[
+            "base64",
+            "bytes",
+            "hashbrown",
+            "hex",
+            "memchr",
+            "serde",
+            "serde_json",
+            "slab",
+            "smallvec",
+        ]),
     ),
     ("store", &["core", "kernel"], Outside::Except(NETWORK)),
     ("script", &["core", "wire", "commands", "policy"], Outside::Except(NETWORK)),

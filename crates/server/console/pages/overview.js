@@ -5,7 +5,7 @@ import { about, bytes, count, counted, duration, latency, sentence, time } from 
 import { isOutdated, live } from "../lib/live.js";
 import { linkTo } from "../lib/route.js";
 import { visible } from "../lib/text.js";
-import { card, facts, message, notice, when } from "../parts/blocks.js";
+import { card, facts, message, notice, table, when } from "../parts/blocks.js";
 import { chart } from "../parts/chart.js";
 import { action, command, commands, connection, shellLine } from "../parts/command.js";
 import { icon } from "../parts/icons.js";
@@ -57,6 +57,7 @@ export function overviewPage(me) {
 				),
 			),
 			h("div.charts", charts(cluster)),
+			cluster.feeds.length > 0 && feeds(cluster),
 			card("Recent events", null, when(history, events)),
 		];
 	});
@@ -145,6 +146,17 @@ function charts(cluster) {
 		chart("Latency", cluster, [{ label: "p99", tone: "first", value: ({ p99_us }) => p99_us }], latency),
 		chart("Errors per second", cluster, [{ label: "errors", tone: "bad", value: ({ errors }) => errors }], about),
 	];
+}
+
+/** @param {Cluster} cluster */
+function feeds({ feeds }) {
+	const rows = table(feeds, ({ name, namespace }) => `${namespace} ${name}`, [
+		["Feed", ({ name }) => name],
+		["Namespace", ({ namespace }) => namespace ?? "None"],
+		["Lag", ({ lag_ms, ended }) => (ended === null ? duration(lag_ms) : marked("bad", `Ended: ${ended}`))],
+		["Kept for", ({ keep_ms }) => duration(keep_ms)],
+	]);
+	return card("Change feeds", null, rows);
 }
 
 /** @param {Events} events */

@@ -1,10 +1,6 @@
 //! Serves change feeds to Redis and HTTP clients, and watches their positions: these hold GC back, until a feed is too far behind.
 
-use crate::{
-    state::Shared,
-    state::cluster::policy::EditAuthor,
-    state::queues::ShardMessage,
-};
+use crate::{state::Shared, state::cluster::policy::EditAuthor, state::queues::ShardMessage};
 use bytes::Bytes;
 use clockwise_admin::{amounts::span, view::MetricGroup};
 use clockwise_commands::{
@@ -107,9 +103,11 @@ impl Feeds {
         let (feed, count) = (&self.open(user, namespace, name)?, query.count.min(MOST_CHANGES) as usize);
         let mono_ms = || self.0.clock.read().now.mono_ms;
         let (until_ms, mut pause_ms) = (mono_ms() + query.block_ms.min(MOST_BLOCK_MS), BUSY_PAUSE_MS);
-        let selectable = Vec::from_iter(Database::all().map(|it| user.check_database(it.to_string().as_bytes()).is_ok()));
+        let selectable =
+            Vec::from_iter(Database::all().map(|it| user.check_database(it.to_string().as_bytes()).is_ok()));
         let may_read = &|database: Database, key: &[u8]| {
-            (database.number() == 0 || selectable[usize::from(database.number())]) && user.may_use_key(key, KeyAccess::Read)
+            (database.number() == 0 || selectable[usize::from(database.number())])
+                && user.may_use_key(key, KeyAccess::Read)
         };
         let mut position = self.first_position(feed, query).await?;
         loop {
@@ -118,7 +116,8 @@ impl Feeds {
             if wait_ms > 0 && !position.is_in_pass() {
                 sleep(Duration::from_millis(wait_ms)).await;
             }
-            let batch = FeedRead { cluster: self, feed, may_read, count, bug: Bug::None }.after(position).await?;
+            let batch =
+                FeedRead { cluster: self, feed, may_read, count, bug: Bug::None }.after(position).await?;
             let lag_ms = self.wall_ms().saturating_sub(batch.position.reached_ms());
             if !batch.changes.is_empty() || mono_ms() >= until_ms || self.0.lifecycle.stopping() {
                 // GC may have gone on since the feed has ended.
@@ -130,13 +129,23 @@ impl Feeds {
     }
 
     /// Large values would hold up the other clients of this thread.
-    async fn render(&self, FeedBatch { changes, position }: FeedBatch, lag_ms: u64) -> Result<FeedLines, FeedError> {
+    async fn render(
+        &self,
+        FeedBatch { changes, position }: FeedBatch,
+        lag_ms: u64,
+    ) -> Result<FeedLines, FeedError> {
         let (done, rendered) = oneshot::channel();
         let is_empty = changes.is_empty();
         let work = move || drop(done.send(changes.iter().map(|it| it.to_line().map(Bytes::from)).collect()));
-        if is_empty { work() } else { self.0.workers.run(work) }
-        let lines: Option<Vec<Bytes>> = rendered.await.or(Err(FeedError::Failed(Failure::Rejected(Rejected::NotReady))))?;
-        let damaged = || FeedError::Failed(Failure::Refused("DAMAGED a changed collection cannot be read".into()));
+        if is_empty {
+            work()
+        } else {
+            self.0.workers.run(work)
+        }
+        let lines: Option<Vec<Bytes>> =
+            rendered.await.or(Err(FeedError::Failed(Failure::Rejected(Rejected::NotReady))))?;
+        let damaged =
+            || FeedError::Failed(Failure::Refused("DAMAGED a changed collection cannot be read".into()));
         Ok(FeedLines { position: position.to_text(), lines: lines.ok_or_else(damaged)?, lag_ms })
     }
 
@@ -156,7 +165,9 @@ impl Feeds {
     pub(crate) async fn watch(self) {
         loop {
             let policy = self.0.policy.current();
-            let running = BTreeMap::from_iter(policy.feeds.iter().filter(|it| it.ended.is_none()).map(|it| (it.id, it)));
+            let running = BTreeMap::from_iter(
+                policy.feeds.iter().filter(|it| it.ended.is_none()).map(|it| (it.id, it)),
+            );
             for gone in self.0.feeds.get().into_keys().filter(|id| !running.contains_key(id)) {
                 Acknowledged::delete(&self, gone).await;
                 self.0.feeds.update(|all| _ = all.remove(&gone));
@@ -169,7 +180,8 @@ impl Feeds {
                     && let Some(why) = self.reason_to_end(entry)
                 {
                     tracing::warn!(feed = entry.name, why, "a change feed ends");
-                    let author = EditAuthor { name: "(feeds)".to_owned(), generation: self.0.policy.generation() };
+                    let author =
+                        EditAuthor { name: "(feeds)".to_owned(), generation: self.0.policy.generation() };
                     self.0.policy.submit(PolicyEdit::Feed(FeedEdit::End(entry.id, why)), author, drop);
                 }
             }
@@ -192,18 +204,27 @@ impl Feeds {
             return Some(format!("the clocks were set back behind the position of the feed {name}"));
         }
         if lag_ms > *keep_ms && now.mono_ms > GRACE_MS.min(*keep_ms) {
-            return Some(format!("the feed {name} was behind by more than its retention of {}", span(*keep_ms)));
+            return Some(format!(
+                "the feed {name} was behind by more than its retention of {}",
+                span(*keep_ms)
+            ));
         }
         if lag_ms < GRACE_MS || all.values().any(|other| other.reached_ms < progress.reached_ms) {
             return None;
         }
-        let (load, held) = (self.0.metrics.load(), self.0.metrics.snapshot().total(MetricGroup::Own, "records_uncollected"));
+        let (load, held) =
+            (self.0.metrics.load(), self.0.metrics.snapshot().total(MetricGroup::Own, "records_uncollected"));
         let bucket_bytes = held.min(u64::from(SLOTS) * lag_ms / 16_000) * BUCKET_BYTES;
         let what = match () {
-            () if held * TOMBSTONE_BYTES > load.disk_free_bytes.saturating_sub(load.disk_reserve_bytes) => "disk",
+            () if held * TOMBSTONE_BYTES > load.disk_free_bytes.saturating_sub(load.disk_reserve_bytes) => {
+                "disk"
+            }
             () if bucket_bytes > self.0.settings.memory_bytes as u64 / 4 => "memory",
             () => return None,
         };
-        Some(format!("the feed {name} was behind by {}, and its deletes would have filled a server's {what}", span(lag_ms)))
+        Some(format!(
+            "the feed {name} was behind by {}, and its deletes would have filled a server's {what}",
+            span(lag_ms)
+        ))
     }
 }

@@ -26,7 +26,10 @@ impl FeedWatch {
             slot: it.namespace().map(Into::into),
             time: known.get(&it.id).map_or_default(|progress| progress.hold),
         }));
-        if driver.id == 0 && !holds.is_empty() && driver.feed_watch.0.as_ref().is_none_or(JoinHandle::is_finished) {
+        if driver.id == 0
+            && !holds.is_empty()
+            && driver.feed_watch.0.as_ref().is_none_or(JoinHandle::is_finished)
+        {
             driver.feed_watch.0 = Some(spawn_local(Feeds(Arc::clone(&driver.shared)).watch()));
         }
         if let Some(core) = &mut driver.core {

@@ -31,13 +31,19 @@ async fn read(State(served): State<Arc<dyn Served>>, head: Parts) -> Result<Resp
     let viewer = Viewer::of_keys(&*served, &head).await?;
     viewer.require(&[b"cw.changes", b"read", b"name"])?;
     let mut parameters = guard::parameters(&head.uri, &[&FeedQuery::OPTIONS[..], &["namespace"]].concat())?;
-    let (namespace, mut query) = (viewer.login.namespace(parameters.remove("namespace").as_deref())?, FeedQuery::default());
+    let (namespace, mut query) =
+        (viewer.login.namespace(parameters.remove("namespace").as_deref())?, FeedQuery::default());
     parameters.iter().try_for_each(|(option, text)| query.set(option, text)).map_err(Failure::bad_request)?;
     let (feeds, name) = feeds_and_name(&*served, &head)?;
     let read = feeds.read(viewer.user(), (namespace, name), query).await.map_err(failure)?;
     let changes = read.lines.join(&b","[..]);
     let changes = String::from_utf8_lossy(&changes);
-    viewer.counted(format!(r#"{{"position":"{}","lag_ms":{},"changes":[{changes}]}}"#, read.position, read.lag_ms)).await
+    viewer
+        .counted(format!(
+            r#"{{"position":"{}","lag_ms":{},"changes":[{changes}]}}"#,
+            read.position, read.lag_ms
+        ))
+        .await
 }
 
 async fn acknowledge(State(served): State<Arc<dyn Served>>, head: Parts) -> Result<StatusCode, Failure> {

@@ -62,12 +62,17 @@ fn sample<const LABELS: usize>(labels: [(&'static str, &str); LABELS], value: u6
 
 fn feeds(status: &StatusView) -> [Family; 2] {
     let family = |name, help, value: fn(&FeedView) -> SampleValue| {
-        let sample = |it: &FeedView| Sample::new([("feed", &it.name), ("namespace", it.namespace.as_deref().unwrap_or(""))], value(it));
+        let sample = |it: &FeedView| {
+            Sample::new([("feed", &it.name), ("namespace", it.namespace.as_deref().unwrap_or(""))], value(it))
+        };
         Family::new(name, help, status.feeds.iter().map(sample))
     };
     [
-        family("feed_lag", "The age of a change feed's acknowledged position", |it| seconds(it.lag_ms)).in_unit("seconds"),
-        family("feed_ended", "1 if a change feed has ended", |it| SampleValue::Gauge(it.ended.is_some().into())),
+        family("feed_lag", "The age of a change feed's acknowledged position", |it| seconds(it.lag_ms))
+            .in_unit("seconds"),
+        family("feed_ended", "1 if a change feed has ended", |it| {
+            SampleValue::Gauge(it.ended.is_some().into())
+        }),
     ]
 }
 

@@ -4,11 +4,7 @@ mod stream;
 
 pub use stream::StreamSink;
 
-use crate::{
-    Cluster, Progress, Result,
-    error::strange_reply,
-    retry::Retry,
-};
+use crate::{Cluster, Progress, Result, error::strange_reply, retry::Retry};
 use bytes::Bytes;
 use clockwise_admin::client::Client;
 use clockwise_wire::resp::Reply;
@@ -58,13 +54,18 @@ impl Consumer {
         words.extend(self.from.iter().flat_map(|from| ["FROM", from]));
         words.extend(self.slots.iter().flat_map(|slots| ["SLOTS", slots]));
         let reply = client.call_words(&words)?;
-        let Some([Reply::Bulk(position), Reply::Array(lines), Reply::Integer(lag_ms)]) = reply.as_elements() else {
+        let Some([Reply::Bulk(position), Reply::Array(lines), Reply::Integer(lag_ms)]) = reply.as_elements()
+        else {
             return Err(strange_reply(client.address(), "CW.CHANGES"));
         };
         let line = |it: &Reply| if let Reply::Bulk(line) = it { Some(line.clone()) } else { None };
         Ok(Batch {
             position: String::from_utf8_lossy(position).into_owned(),
-            lines: lines.iter().map(line).collect::<Option<_>>().ok_or_else(|| strange_reply(client.address(), "CW.CHANGES"))?,
+            lines: lines
+                .iter()
+                .map(line)
+                .collect::<Option<_>>()
+                .ok_or_else(|| strange_reply(client.address(), "CW.CHANGES"))?,
             lag: Duration::from_millis(lag_ms.unsigned_abs()),
         })
     }
@@ -75,9 +76,14 @@ impl Consumer {
         let (mut count, mut acknowledged) = (0, (0, began));
         loop {
             let wait = if count > acknowledged.0 { ACKNOWLEDGE_EVERY } else { IDLE };
-            let block = if self.ends_when_caught_up { CAUGHT_UP_MARGIN } else { wait.saturating_sub(acknowledged.1.elapsed()) };
+            let block = if self.ends_when_caught_up {
+                CAUGHT_UP_MARGIN
+            } else {
+                wait.saturating_sub(acknowledged.1.elapsed())
+            };
             let asked = began.elapsed();
-            let Batch { position, lines, lag } = retry.call_on(&mut client, |client| self.read(client, block))?;
+            let Batch { position, lines, lag } =
+                retry.call_on(&mut client, |client| self.read(client, block))?;
             let is_done = self.ends_when_caught_up && asked >= lag + CAUGHT_UP_MARGIN;
             if !lines.is_empty() {
                 sink.take(&lines, &position)?;
@@ -85,7 +91,9 @@ impl Consumer {
             }
             if is_done || acknowledged.1.elapsed() >= wait {
                 if self.acknowledges {
-                    retry.call_on(&mut client, |client| client.call_words(&["CW.CHANGES", "ACK", &self.name, &position]))?;
+                    retry.call_on(&mut client, |client| {
+                        client.call_words(&["CW.CHANGES", "ACK", &self.name, &position])
+                    })?;
                 }
                 acknowledged = (count, Instant::now());
             }

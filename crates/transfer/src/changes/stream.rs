@@ -62,8 +62,9 @@ impl StreamSink {
             backoff: Backoff::new(source.patience(), progress),
         };
         let client = sink.client.insert(sink.open().map_err(|error| error.context("the target"))?);
-        sink.is_beside_feed = client.info_field("cluster_id").is_ok_and(|id| id.as_deref() == Some(source.id()))
-            && client.namespace()?.as_deref() == source.namespace_name();
+        sink.is_beside_feed =
+            client.info_field("cluster_id").is_ok_and(|id| id.as_deref() == Some(source.id()))
+                && client.namespace()?.as_deref() == source.namespace_name();
         Ok(sink)
     }
 
@@ -89,7 +90,8 @@ impl StreamSink {
         let moved = error.reply().filter(|_| code_of(&error) == "MOVED").and_then(|it| it.split(' ').nth(2));
         self.moved_to = moved.map(str::to_owned);
         let may_pass = error.kind == ErrorKind::Unavailable || PASSING.contains(&code_of(&error));
-        if may_pass { self.backoff.failed(error) } else { Err(error) }.map_err(|error| error.context("the target"))
+        if may_pass { self.backoff.failed(error) } else { Err(error) }
+            .map_err(|error| error.context("the target"))
     }
 }
 
@@ -101,7 +103,10 @@ impl ChangeSink for StreamSink {
             for line in lines {
                 let Named { key } = serde_json::from_slice(line).unwrap_or_default();
                 if self.is_beside_feed && key == self.stream {
-                    bail!(Invalid, "the feed includes the stream {key}, so each entry would cause another: give the stream a name outside the feed's pattern");
+                    bail!(
+                        Invalid,
+                        "the feed includes the stream {key}, so each entry would cause another: give the stream a name outside the feed's pattern"
+                    );
                 }
                 let mut words = vec![&b"XADD"[..], self.stream.as_bytes()];
                 words.extend(max_length.iter().flat_map(|length| [&b"MAXLEN"[..], b"~", length.as_bytes()]));

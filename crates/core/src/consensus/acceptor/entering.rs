@@ -32,7 +32,9 @@ pub(crate) fn space_use(batch: &Batch) -> SpaceUse {
             && repeated.is_none_or(|it| it.origin.is_some_and(|it| it.dot >= batch.origin.dot))
     };
     match batch.writes.iter().any(is_data) {
-        _ if batch.key_count() == 1 && crate::records::key::is_of_cluster(&batch.writes[0].key) => SpaceUse::Policy,
+        _ if batch.key_count() == 1 && crate::records::key::is_of_cluster(&batch.writes[0].key) => {
+            SpaceUse::Policy
+        }
         // GC waits until the batch is settled.
         true if batch.dot() != batch.origin.dot => SpaceUse::CatchUp,
         has_data => SpaceUse::of_write(has_data),

@@ -5,10 +5,10 @@ use super::{
     reports::{Answered, REFUSED, hashes, highest_decided, preempted, promise_all},
 };
 use crate::{
-    local::replica::Arrivals,
     base::ids::{Actor, Lsn, MemberNumber},
     bug::Bug,
     limits::{BATCH_BYTES, SMALL_BATCH_KEYS},
+    local::replica::Arrivals,
     local::replica::proposals::Acceptor,
     local::replica::proposals::held::{self, drop_batch},
     local::replica::proposals::loaded::{BoundedLoader, NotLoaded, load, load_all},

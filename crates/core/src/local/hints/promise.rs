@@ -23,7 +23,11 @@ impl Hints {
 
     /// No hint of this shard is older. 0 until all are counted.
     pub(crate) fn oldest(&self) -> Hlc {
-        if self.ledger.has_counted_all() { self.ledger.stats().oldest.unwrap_or(Hlc(u64::MAX)) } else { Hlc::ZERO }
+        if self.ledger.has_counted_all() {
+            self.ledger.stats().oldest.unwrap_or(Hlc(u64::MAX))
+        } else {
+            Hlc::ZERO
+        }
     }
 
     /// The floor of this server for a GC round: it will not send or create a write below it. If this server is a

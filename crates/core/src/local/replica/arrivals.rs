@@ -152,7 +152,8 @@ impl Arrivals {
     #[inline(never)]
     fn note_asked(slot: Slot, key: &[u8], stored: &[u8], lsn: Lsn, cx: &mut Context<'_>) {
         let all = &mut cx.replica.arrivals;
-        let (Some(cell), Some(time)) = (&mut all.cells[usize::from(slot.cell())], Record::time_of(stored)) else {
+        let (Some(cell), Some(time)) = (&mut all.cells[usize::from(slot.cell())], Record::time_of(stored))
+        else {
             return;
         };
         cell.lsn = lsn;

@@ -171,7 +171,8 @@ impl Context<'_> {
                 SlowReason::Proposal.unless(Offers::may_check(slot, self))?;
                 SlowReason::Backpressure.unless(self.store.admits().is_ok())?;
                 let meta = self.stored_meta(slot);
-                SlowReason::Record.unless(time > meta.fence.max(meta.watermark).max(Arrivals::fence(slot, self)))?;
+                SlowReason::Record
+                    .unless(time > meta.fence.max(meta.watermark).max(Arrivals::fence(slot, self)))?;
             }
         }
         // Queued steps and parked tasks came first, and may change the record.

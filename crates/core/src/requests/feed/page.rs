@@ -101,10 +101,11 @@ pub(super) fn are_enough(query: &ChangesQuery, members: &[MemberNumber], cx: &Co
 
 /// The bytes of the [`ChangePage`] that these answers make.
 pub(super) fn merge(query: ChangesQuery, answers: Vec<(MemberNumber, Bytes)>, cx: &Context<'_>) -> Bytes {
-    let mut listings = Vec::from_iter(answers.into_iter().filter_map(|(member, answer)| Listing::decode(member, answer).ok()));
-    let merged = check(&query, &listings, cx).and_then(|()| {
-        write_page(query, &mut listings, cx).map_err(|Malformed| PageRefusal::NoMajority)
-    });
+    let mut listings = Vec::from_iter(
+        answers.into_iter().filter_map(|(member, answer)| Listing::decode(member, answer).ok()),
+    );
+    let merged = check(&query, &listings, cx)
+        .and_then(|()| write_page(query, &mut listings, cx).map_err(|Malformed| PageRefusal::NoMajority));
     merged.unwrap_or_else(|refusal| vec![refusal as u8]).into()
 }
 
@@ -203,7 +204,8 @@ impl ChangePage {
         let members = |input: &mut Reader| {
             (0..input.u32()?).map(|_| input.u32().map(MemberNumber)).collect::<Result<Vec<_>, _>>()
         };
-        let position = Some(CellPosition::decode(input)?).filter(CellPosition::is_in_pass).ok_or(Malformed)?;
+        let position =
+            Some(CellPosition::decode(input)?).filter(CellPosition::is_in_pass).ok_or(Malformed)?;
         let (all, flags, mut keys) = (members(input)?, input.u8()?, Vec::new());
         let end = match (flags & 2 != 0).then(|| input.bytes()).transpose()? {
             _ if flags & 1 == 0 => PageEnd::Unlisted,

@@ -122,7 +122,8 @@ impl CellPosition {
         is_everyone: bool,
     ) -> CellPosition {
         let least = |of: fn(&Progress) -> Hlc| answers.iter().map(|(_, it)| of(it)).min().unwrap_or_default();
-        let source = |(member, it): &(MemberNumber, Progress)| Source { member: *member, process: it.process, until };
+        let source =
+            |(member, it): &(MemberNumber, Progress)| Source { member: *member, process: it.process, until };
         let answered = Vec::from_iter(answers.iter().map(source));
         let pass = self.pass.get_or_insert_with(|| Pass {
             until,
@@ -161,7 +162,11 @@ impl CellPosition {
         [self.floor, self.fence].into_iter().for_each(|time| put_time(out, time));
         put_sources(out, &self.sources);
         let Some(pass) = &self.pass else { return out.push(0) };
-        out.push(1 | u8::from(pass.is_scan) << 1 | u8::from(pass.is_whole) << 2 | u8::from(pass.after.is_some()) << 3);
+        out.push(
+            1 | u8::from(pass.is_scan) << 1
+                | u8::from(pass.is_whole) << 2
+                | u8::from(pass.after.is_some()) << 3,
+        );
         [pass.until, pass.since, pass.settled].into_iter().for_each(|time| put_time(out, time));
         put_sources(out, &pass.sources);
         pass.after.iter().for_each(|key| put_bytes(out, key));
@@ -233,7 +238,8 @@ impl PagedPosition {
     /// The position after this key of the page.
     pub fn after(mut self, key: &[u8]) -> CellPosition {
         let pass = self.pass();
-        pass.is_whole &= PageId::parse(Slot::of(key), key).is_some_and(|it| it != PageId::free_list(it.generation));
+        pass.is_whole &=
+            PageId::parse(Slot::of(key), key).is_some_and(|it| it != PageId::free_list(it.generation));
         pass.after = Some(Bytes::copy_from_slice(key));
         self.position
     }
@@ -253,7 +259,9 @@ impl PagedPosition {
         }
         let Pass { sources, settled, .. } = self.position.pass.take().expect("a page belongs to a pass");
         let CellPosition { floor, sources: known, .. } = &mut self.position;
-        known.retain(|old| self.members.contains(&old.member) && sources.iter().all(|it| it.member != old.member));
+        known.retain(|old| {
+            self.members.contains(&old.member) && sources.iter().all(|it| it.member != old.member)
+        });
         known.extend(sources);
         known.sort_unstable_by_key(|it| it.member);
         // A reader that is past its first pass is never at the start.

@@ -60,7 +60,13 @@ pub struct ChangesQuery {
 
 impl ChangesQuery {
     /// `wall_ms`: the present. Cells that are asked with the same time keep equal positions, which makes a short token.
-    pub fn new(cell: Slot, position: CellPosition, selection: Selection, rows: usize, wall_ms: u64) -> ChangesQuery {
+    pub fn new(
+        cell: Slot,
+        position: CellPosition,
+        selection: Selection,
+        rows: usize,
+        wall_ms: u64,
+    ) -> ChangesQuery {
         let until = Hlc::from_wall_ms(wall_ms.saturating_sub(FEED_DELAY_MS));
         ChangesQuery { cell, position, selection, rows, until, asked: Vec::new() }
     }
@@ -117,6 +123,13 @@ impl ChangesQuery {
         if cell.number() != cell.cell() || prefix.len() > KEY_BYTES || until.0 >> 62 != 0 {
             return Err(Malformed);
         }
-        Ok(ChangesQuery { cell, position, selection: Selection { namespace, slots, prefix }, rows, until, asked })
+        Ok(ChangesQuery {
+            cell,
+            position,
+            selection: Selection { namespace, slots, prefix },
+            rows,
+            until,
+            asked,
+        })
     }
 }

@@ -28,7 +28,13 @@ pub(super) struct Report {
 
 impl Report {
     /// Later arrivals get stamps above `until`.
-    pub(super) fn of(position: &CellPosition, cell: u16, until: Hlc, hints: &Hints, cx: &mut Context<'_>) -> Report {
+    pub(super) fn of(
+        position: &CellPosition,
+        cell: u16,
+        until: Hlc,
+        hints: &Hints,
+        cx: &mut Context<'_>,
+    ) -> Report {
         let (bug, incomplete) = (cx.config.bug, cx.incomplete_slots(cell));
         let is_steady = incomplete.is_empty() && cx.layout_record.next().is_none();
         let floor = if is_steady && cx.clocks.may_collect() { own_floor(cell, hints, cx) } else { Hlc::ZERO };
@@ -38,15 +44,27 @@ impl Report {
         if is_steady && !bug.is(Bug::FeedTrustsCopies) {
             arrivals.steady = (epoch, arrivals.completions);
         }
-        let process = if bug.is(Bug::FeedIgnoresRestarts) { 0 } else { process_id(starts, incarnation, arrivals.steady) };
+        let process = if bug.is(Bug::FeedIgnoresRestarts) {
+            0
+        } else {
+            process_id(starts, incarnation, arrivals.steady)
+        };
         let source = position.sources.iter().find(|it| (it.member, it.process) == (cx.config.me, process));
         let known = source.map(|it| it.until);
         let since = known.map_or(position.floor, |stamp| arrivals.times_after(stamp).max(position.floor));
         arrivals.fence = arrivals.fence.max(position.fence.min(floor));
         let is_scan_short = position.pass.as_ref().is_some_and(|pass| pass.is_scan && pass.since > since);
-        let settled =
-            if is_scan_short { Hlc::ZERO } else { arrivals.fence.min(floor).min(arrivals.times_after(until)) };
-        Report { progress: Progress { process, since, floor, settled, lists: false }, known, incomplete, has_gap: false }
+        let settled = if is_scan_short {
+            Hlc::ZERO
+        } else {
+            arrivals.fence.min(floor).min(arrivals.times_after(until))
+        };
+        Report {
+            progress: Progress { process, since, floor, settled, lists: false },
+            known,
+            incomplete,
+            has_gap: false,
+        }
     }
 
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
@@ -74,7 +92,10 @@ impl Report {
 /// A time below this member's hints, proposals and further writes, and long enough ago that no client waits for such a write. It is a whole
 /// second, so that cells agree.
 fn own_floor(cell: u16, hints: &Hints, cx: &Context<'_>) -> Hlc {
-    let clock = cx.clock.promisable(cx.now).min(Hlc::from_wall_ms(cx.now.wall_ms.saturating_sub(FEED_FENCE_MS.get())));
+    let clock = cx
+        .clock
+        .promisable(cx.now)
+        .min(Hlc::from_wall_ms(cx.now.wall_ms.saturating_sub(FEED_FENCE_MS.get())));
     let held = hints.oldest().min(Acceptor::oldest_of_cell(cell, cx));
     let floor = if cx.config.bug.is(Bug::FeedIgnoresHeldWrites) { clock } else { clock.min(held) };
     Hlc::from_wall_ms(floor.wall_ms().saturating_sub(1) / 1_000 * 1_000)

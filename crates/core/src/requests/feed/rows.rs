@@ -126,7 +126,8 @@ struct Scan {
 impl Scan {
     fn new(query: &ChangesQuery, cx: &Context<'_>) -> Option<Scan> {
         let (pass, after) = (query.position.pass.as_ref()?, query.after());
-        let whole = after.filter(|_| pass.is_whole).and_then(|(slot, key)| Some((slot, PageId::parse(slot, key)?)));
+        let whole =
+            after.filter(|_| pass.is_whole).and_then(|(slot, key)| Some((slot, PageId::parse(slot, key)?)));
         let is_due = |slot: &Slot| match whole {
             Some((only, _)) => *slot == only,
             None => after.is_none_or(|(first, _)| *slot >= first),
@@ -167,7 +168,9 @@ impl Scan {
                     && self.selection.has_key(slot, &key)
                     && tree::stored_collectable_from(&stored).is_none_or(|from| from > watermark)
                     && !is_flushed(marker.as_ref(), &key, &stored);
-                if is_row && !self.rows.push(slot, &key, &stored, sends_values) || read_bytes >= READ_BYTES.get() {
+                if is_row && !self.rows.push(slot, &key, &stored, sends_values)
+                    || read_bytes >= READ_BYTES.get()
+                {
                     return Ok(self.rows.finish(report, Some(&key)));
                 }
             }
@@ -196,7 +199,13 @@ impl ChangeLister {
     }
 
     /// Makes the answer, or begins its scan.
-    pub(super) fn asked(&mut self, asker: ChangeAsker, query: &ChangesQuery, hints: &Hints, cx: &mut Context<'_>) {
+    pub(super) fn asked(
+        &mut self,
+        asker: ChangeAsker,
+        query: &ChangesQuery,
+        hints: &Hints,
+        cx: &mut Context<'_>,
+    ) {
         let (first, cell) = (asker.2, asker.2.cell());
         if self.scans.len() + self.ready.len() >= OPEN_ANSWERS {
             return self.refuse(asker);
@@ -210,7 +219,8 @@ impl ChangeLister {
             && let Some(store) = cx.pinning()
         {
             let kept = scan.since.max(query.position.birth);
-            report.has_gap = scan.last.is_none() && scan.slots.iter().any(|(_, watermark, _)| *watermark > kept);
+            report.has_gap =
+                scan.last.is_none() && scan.slots.iter().any(|(_, watermark, _)| *watermark > kept);
             let pin = store.pin(first);
             self.scans.insert(store.run(first, Box::new(move || scan.run(&*pin, &report))), (asker, lsn));
         } else if let Some(answer) = list_recent(query, &report, cx) {

@@ -68,7 +68,13 @@ impl FeedService {
     }
 
     /// A reader asks.
-    pub(crate) fn begin(&mut self, ticket: Ticket, mut query: ChangesQuery, hints: &Hints, cx: &mut Context<'_>) {
+    pub(crate) fn begin(
+        &mut self,
+        ticket: Ticket,
+        mut query: ChangesQuery,
+        hints: &Hints,
+        cx: &mut Context<'_>,
+    ) {
         if self.rounds.len() >= ROUNDS {
             return cx.out.replies.push((ticket, Outcome::Rejected(Rejected::Overloaded)));
         }
@@ -119,7 +125,9 @@ impl FeedService {
 
     /// A member has answered. An empty answer is a refusal.
     pub(crate) fn answered(&mut self, from: MemberNumber, number: u64, answer: Bytes, cx: &mut Context<'_>) {
-        let Some(round) = self.rounds.get_mut(&number).filter(|it| it.awaited.contains(&from)) else { return };
+        let Some(round) = self.rounds.get_mut(&number).filter(|it| it.awaited.contains(&from)) else {
+            return;
+        };
         round.awaited.retain(|member| *member != from);
         round.answers.extend((!answer.is_empty()).then_some((from, answer)));
         round.settles_ms = cx.now.mono_ms + round.patience_ms + (cx.now.mono_ms - round.began_ms);

@@ -72,7 +72,8 @@ pub(super) fn namespace_slots(shared: &Shared) -> Vec<u16> {
 
 /// The change feeds that meet a condition, with their lag.
 pub(crate) fn feeds(shared: &Shared, is_shown: impl Fn(&FeedEntry) -> bool) -> Vec<FeedView> {
-    let (policy, known, wall_ms) = (shared.policy.current(), shared.feeds.get(), shared.clock.read().now.wall_ms);
+    let (policy, known, wall_ms) =
+        (shared.policy.current(), shared.feeds.get(), shared.clock.read().now.wall_ms);
     let view = |entry: &FeedEntry| FeedView {
         name: entry.name.clone(),
         namespace: entry.namespace().and_then(|it| policy.namespaces.find(it)).map(|it| it.name.to_string()),
