@@ -21,6 +21,7 @@
 //! | `eviction` | servers that evict the keys of a cache, and their checker |
 //! | [`commands`] | clients that send Redis commands through the production runner, with their checkers |
 //! | `probes` | further clients that check progress, snapshots and size limits |
+//! | `feeds` | consumers of change feeds, whose copies must equal the cluster |
 //! | `event` | virtual time and the queue of events |
 //! | `client`, [`workload`] | the state of a client, and what it does next |
 //! | [`history`], [`checkers`] | what clients saw, and checks of what they were promised |
@@ -45,6 +46,8 @@ mod connection;
 #[doc(hidden)]
 pub mod event;
 mod eviction;
+#[doc(hidden)]
+pub mod feeds;
 #[doc(hidden)]
 pub mod frame;
 pub mod history;

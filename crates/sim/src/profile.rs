@@ -107,6 +107,8 @@ pub struct RunPlan {
     pub local_reads: bool,
     /// Whether a pause stops the monotonic clock too. Clients then accept no lease.
     pub freezes_clocks: bool,
+    /// Whether consumers read a change feed of each keyspace.
+    pub has_feeds: bool,
     /// The routing maps of the servers.
     pub maps: Maps,
     /// What applications do, if they take the place of the clients.
@@ -160,6 +162,7 @@ pub const FAULTS: u64 = 10;
 impl RunPlan {
     /// The plan of a seed.
     pub fn new(profile: Profile, seed: u64, bug: Bug) -> RunPlan {
+        let (has_feeds, profile) = (profile.has_feeds(), profile.base(seed));
         let mut rng = stream(seed, "plan", 0);
         let (servers, replicas) = size(profile, seed, &mut rng);
         // In half of these seeds no process ends, so that everything depends on what a stand-in remembers.
@@ -222,6 +225,7 @@ impl RunPlan {
             local_reads: profile == Profile::NamespacesLeases
                 || profile == Profile::NamespacesFrozen && seed.is_multiple_of(2),
             freezes_clocks: profile == Profile::NamespacesFrozen,
+            has_feeds,
             maps: Maps::None,
             apps: None,
             batches: None,

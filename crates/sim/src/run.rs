@@ -3,6 +3,7 @@
 use crate::{
     apps::history::Health,
     checkers::{self, Violation},
+    feeds::FeedConsumers,
     knobs::KnobChoice,
     probes::{ProbeStats, Probes},
     profile::{OPERATIONS, Profile, RunPlan},
@@ -83,6 +84,8 @@ pub struct RunReport {
     pub evicted: u64,
     /// Reads under a lease that were compared with the other servers' records.
     pub local_reads: u64,
+    /// Changes that consumers of feeds have got.
+    pub changes: u64,
     /// Verdicts of gossip that a server is down.
     pub downs: u64,
     /// How often a server found that it had forgotten writes of its own.
@@ -138,6 +141,10 @@ fn play(world: &mut World, probes: &mut Probes) {
         world.read_all()
     }
     probes.at_the_end(world);
+    if world.plan.has_feeds && world.broken.is_none() {
+        world.heal();
+        world.feeds.difference = FeedConsumers::finish(world);
+    }
 }
 
 /// The promises that a run has broken.
@@ -150,8 +157,13 @@ fn judge(world: &mut World) -> Vec<Violation> {
         world.stats.evicted = applications.evicted();
         violations.extend(applications.judge(world.largest_skew_us(), &mut |line| world.note(line)));
     }
-    for (checker, what) in [("audit", world.mismatch.take()), ("lease", world.leases.stale.take())] {
-        violations.extend(what.map(|what| Violation { checker, key: String::new(), what }));
+    let found = [
+        ("audit", &mut world.mismatch),
+        ("lease", &mut world.leases.stale),
+        ("feed", &mut world.feeds.difference),
+    ];
+    for (checker, what) in found {
+        violations.extend(what.take().map(|what| Violation { checker, key: String::new(), what }));
     }
     if let Some(what) = world.broken.take() {
         violations.insert(0, Violation { checker: "run", key: String::new(), what });
@@ -187,7 +199,10 @@ fn restricted_knobs(profile: Profile) -> String {
 
 /// Like [`run`], with other knobs than those of the seed. The plan stays the same.
 pub fn run_with_knobs(options: RunOptions, knobs: KnobChoice) -> RunReport {
-    let knobs = knobs.overridden(&restricted_knobs(options.profile)).expect("a valid list").apply();
+    let knobs = knobs
+        .overridden(&restricted_knobs(options.profile.base(options.seed)))
+        .expect("a valid list")
+        .apply();
     let RunOptions { profile, seed, bug, operations, trace } = options;
     let mut plan = RunPlan::new(profile, seed, bug);
     if !KnobChoice::of(seed).is_real() {
@@ -200,7 +215,7 @@ pub fn run_with_knobs(options: RunOptions, knobs: KnobChoice) -> RunReport {
         plan.clients *= CROWD;
     }
     let report = run_plan(plan, trace);
-    RunReport { requested_operations: operations, knobs: knobs.tiny(), ..report }
+    RunReport { profile, requested_operations: operations, knobs: knobs.tiny(), ..report }
 }
 
 /// Runs the plan of a seed, which a test may have changed. This alone makes no knob tiny.
@@ -244,6 +259,7 @@ pub fn run_plan(plan: RunPlan, trace: bool) -> RunReport {
         rounds: world.stats.rounds,
         downs: world.verdicts.iter().filter(|logged| logged.verdict == Verdict::Down).count() as u64,
         evicted: world.stats.evicted,
+        changes: world.feeds.all.iter().map(|it| it.changes).sum(),
         local_reads: world.leases.reads,
         amnesia: world.stats.amnesia,
         probes: probes.stats,

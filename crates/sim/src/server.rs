@@ -393,6 +393,7 @@ impl SimServer {
             ShardInput::Request(ticket, request) => requests::begin(shard, ticket, request, now, store, out),
             ShardInput::List(ticket, list) => shard.on_list(ticket, list, now, store, out),
             ShardInput::Snapshot(ticket, query) => shard.on_snapshot(ticket, query, now, store, out),
+            ShardInput::Changes(ticket, query) => shard.on_changes(ticket, query, now, store, out),
             ShardInput::DutyDone(duty, replies) => shard.on_duty_done(duty, replies, now, store, out),
             ShardInput::Message(from, message) => match crate::frame::batched(&message) {
                 Some(message) => shard.on_batch(from, &[message], now, store, out),

@@ -28,6 +28,7 @@ use crate::{
     bottleneck::Bottleneck,
     client::{Client, ClientAnswer},
     event::{Event, FaultEnd, Queue},
+    feeds::FeedConsumers,
     history::{History, Operation},
     lasting::HungDisks,
     network::Network,
@@ -127,6 +128,7 @@ pub struct World {
     /// Set by a scenario that runs the buses of a namespace.
     pub buses: Option<buses::BusPort>,
     duties: Duties,
+    pub feeds: FeedConsumers,
     /// The verdicts of gossip.
     pub verdicts: Vec<LoggedVerdict>,
     /// The outcomes of the requests of [probes](crate::probes), by ticket.
@@ -179,6 +181,7 @@ impl World {
             wakes: Vec::new(),
             buses: None,
             duties: Default::default(),
+            feeds: Default::default(),
             verdicts: Vec::new(),
             probed: Vec::new(),
             busy_keys: VecDeque::new(),
@@ -206,6 +209,10 @@ impl World {
 
     /// Starts the clients and the faults.
     pub fn populate(&mut self) {
+        if self.plan.has_feeds {
+            let is_from_start = stream(self.plan.seed, "feeds", 1).bool();
+            FeedConsumers::add(self, None, is_from_start);
+        }
         if self.apps.is_some() {
             return self.start_applications();
         }
@@ -353,6 +360,7 @@ impl World {
         let process_number = self.servers[server].process_number;
         self.note(|| format!("s{} starts its process {process_number}", server + 1));
         self.queue.after(TICK_US, Event::Tick { server, process_number });
+        FeedConsumers::hold(self, server);
         self.settle(server);
     }
 
@@ -398,6 +406,7 @@ impl World {
         self.leases.on_tick(&mut self.servers[server]);
         self.drive_all(server, || ShardInput::Tick);
         self.overload.look_at(&self.servers[server], at_us);
+        FeedConsumers::on_tick(self, server);
         self.tick_layout_log(server);
         if self.plan.turn_us > 0 && !self.healing && self.servers[server].is_in_round() {
             self.strike(server);

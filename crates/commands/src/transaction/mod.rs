@@ -96,7 +96,7 @@ impl Execution {
         let places = ended.places.take().expect("its commit has started");
         let mut results = match result? {
             ChangeResult::Transaction(results)
-                if results.len() == places.iter().map(|it| it.keys.max(1)).sum() =>
+                if results.len() == places.iter().map(|it| it.keys.max(1)).sum::<usize>() =>
             {
                 results.into_iter()
             }

@@ -104,10 +104,14 @@ pub enum Profile {
     NamespacesLeases,
     /// Pauses that stop the clock, with and without leases.
     NamespacesFrozen,
+    /// Another profile without namespaces, which the seed chooses, with consumers of a change feed.
+    Feeds,
+    /// The same for the profiles of namespaces.
+    NamespacesFeeds,
 }
 
 /// How many seeds of each profile the tests run, from 1 on.
-pub const TESTED: [(Profile, u64); 47] = [
+pub const TESTED: [(Profile, u64); 49] = [
     (Profile::Calm, 30),
     (Profile::Network, 100),
     (Profile::Crash, 100),
@@ -155,6 +159,8 @@ pub const TESTED: [(Profile, u64); 47] = [
     (Profile::NamespacesStorm, 140),
     (Profile::NamespacesLeases, 60),
     (Profile::NamespacesFrozen, 20),
+    (Profile::Feeds, 120),
+    (Profile::NamespacesFeeds, 60),
 ];
 
 impl Profile {
@@ -173,12 +179,14 @@ impl Profile {
         all
     };
 
-    /// The profiles through which consecutive seeds cycle. Those of `defaults` come three times, and those of namespaces repeat until they
+    /// The profiles through which consecutive seeds cycle. Those of `defaults` and `feeds` come three times, and those of namespaces repeat until they
     /// are a third.
     pub fn mix() -> Vec<Profile> {
         let (namespaces, mut mix): (Vec<_>, Vec<_>) =
             Profile::ALL.into_iter().partition(|it| it.has_namespaces());
-        mix.extend(Profile::ALL.repeat(2).into_iter().filter(|it| it.has_defaults()));
+        mix.extend(
+            Profile::ALL.repeat(2).into_iter().filter(|it| it.has_defaults() || *it == Profile::Feeds),
+        );
         let count = mix.len().div_ceil(2);
         mix.extend(namespaces.into_iter().cycle().take(count));
         mix
@@ -188,6 +196,18 @@ impl Profile {
     pub fn in_turn(profiles: &[Profile], seed: u64) -> Profile {
         let count = profiles.len() as u64;
         profiles[(seed.wrapping_add(seed / count) % count) as usize]
+    }
+
+    /// Whether consumers read change feeds.
+    pub fn has_feeds(self) -> bool {
+        matches!(self, Profile::Feeds | Profile::NamespacesFeeds)
+    }
+
+    /// The profile that gives a seed its clients and faults.
+    pub fn base(self, seed: u64) -> Profile {
+        let fits = |it: &Profile| !it.has_feeds() && it.has_namespaces() == self.has_namespaces();
+        let all = Vec::from_iter(Profile::ALL.into_iter().filter(fits));
+        if self.has_feeds() { Profile::in_turn(&all, seed) } else { self }
     }
 
     /// Which faults its servers and links have. A layout change is no fault.
@@ -218,6 +238,7 @@ impl Profile {
     /// The level of the Redis clients and probes of a seed. The clients of single keys choose a level for each request.
     pub fn level(self, seed: u64) -> Level {
         let sloppy_per_mille = match self {
+            _ if self.has_feeds() => return self.base(seed).level(seed),
             // Only here do commands meet stand-ins often.
             Profile::CommandsFive => 500,
             _ if self.has_defaults() || self.has_namespaces() => 0,
@@ -297,6 +318,8 @@ impl Profile {
             Profile::NamespacesStorm => "namespaces-storm",
             Profile::NamespacesLeases => "namespaces-leases",
             Profile::NamespacesFrozen => "namespaces-frozen",
+            Profile::Feeds => "feeds",
+            Profile::NamespacesFeeds => "namespaces-feeds",
         }
     }
 

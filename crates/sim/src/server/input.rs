@@ -7,7 +7,7 @@ use clockwise_core::{
     protocol::message::{LayoutMessage, Message},
     protocol::request::{ListRequest, Request, Ticket},
     records::storage::Loaded,
-    requests::snapshot::SnapshotQuery,
+    requests::{feed::ChangesQuery, snapshot::SnapshotQuery},
     shard::LinkState,
     time::hlc::Hlc,
 };
@@ -22,6 +22,8 @@ pub enum ShardInput {
     List(Ticket, ListRequest),
     /// A backup asks about a snapshot.
     Snapshot(Ticket, SnapshotQuery),
+    /// A consumer asks for changes.
+    Changes(Ticket, ChangesQuery),
     /// A duty has ended, with the replies of its group.
     DutyDone(Duty, Vec<bytes::Bytes>),
     /// A peer's message.

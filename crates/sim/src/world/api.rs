@@ -108,6 +108,7 @@ impl World {
     /// A shard answers a request.
     pub fn reply(&mut self, server: usize, ticket: Ticket, outcome: Outcome) {
         let Some(outcome) = Duties::reply(self, server, ticket, outcome) else { return };
+        let Some(outcome) = self.feeds.reply(ticket, outcome) else { return };
         if let Err(why) = self.overload.check(ticket, &outcome, &self.servers, self.queue.now_us()) {
             self.broken = Some(format!("s{} answers {}: {why}", server + 1, ticket.0));
         }

@@ -3,6 +3,7 @@
 use super::{duties::Duties, narrow};
 use crate::{
     event::Event,
+    feeds::FeedConsumers,
     network::{Frame, Sent},
     random::span,
     server::{ProcessState, ShardInput},
@@ -27,6 +28,9 @@ impl World {
 
     /// Gives an input to one shard.
     pub fn drive(&mut self, server: usize, shard: usize, input: ShardInput) {
+        if let ShardInput::Request(ticket, request) = &input {
+            FeedConsumers::note_request(self, *ticket, request);
+        }
         self.servers[server].drive(shard, input, self.queue.now_us());
         self.settle(server);
     }
