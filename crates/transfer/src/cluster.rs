@@ -194,7 +194,7 @@ impl Cluster {
     }
 
     /// How far the cluster's clock is ahead of this machine's, in milliseconds. 0 if the user may not run `TIME`.
-    pub(crate) fn clock_offset_ms(&self) -> i64 {
+    pub fn clock_offset_ms(&self) -> i64 {
         let reply = self.client().and_then(|mut client| client.call(&[b"TIME"]));
         let offset = |reply: Reply| {
             let number = |at: usize| parse_u64(reply.as_elements()?.get(at)?.as_bytes()?);

@@ -4,6 +4,7 @@ use crate::{
     Error, ErrorKind, Result,
     lines::{LineReader, TargetDatabase},
     rdb::{self, FileRecord, RdbReader},
+    table::{self, TableOptions, TableReader},
 };
 use bytes::Bytes;
 use clockwise_wire::glob::Pattern;
@@ -25,6 +26,8 @@ const PACKED: [(&[u8], &str); 7] = [
     (b"7z\xbc\xaf", "7z e -so"),
     (b"PK\x03\x04", "unzip -p"),
 ];
+/// The names with which the ZIP files of spreadsheet programs begin.
+const WORKBOOK_PARTS: [&str; 5] = ["[Content_Types].xml", "_rels/", "docProps/", "xl/", "opendocument"];
 /// The bytes that tell all formats apart. In a tar archive they end with [`TAR`].
 const HEAD_BYTES: u64 = 262;
 const TAR: &[u8] = b"\0ustar";
@@ -48,23 +51,25 @@ impl<R: Read> Read for GzipReader<R> {
     }
 }
 
-/// The records of JSON lines or of an RDB file, without the keys that do not match `pattern`. Stop at the first error.
-/// `string_bytes`: the longest string that the target takes.
+/// The records of JSON lines, an RDB file or a table, without the keys that do not match `pattern`. Stop at the first error.
+/// `string_bytes`: the longest string that the target takes. `table`: the input is a CSV or TSV file.
 pub fn records<'a>(
     input: impl Read + 'a,
     target: TargetDatabase,
     pattern: Option<Bytes>,
     string_bytes: usize,
+    table: Option<TableOptions>,
 ) -> Result<Box<dyn Iterator<Item = Result<FileRecord>> + 'a>> {
-    read(Box::new(input), target, pattern.map(Pattern::new), string_bytes)
+    read(Box::new(input), target, pattern.map(Pattern::new), string_bytes, table)
 }
 
 /// Not generic, so that the readers are compiled with this crate's optimisation and not with the caller's.
 fn read<'a>(
     mut input: Box<dyn Read + 'a>,
-    target: TargetDatabase,
+    mut target: TargetDatabase,
     pattern: Option<Pattern>,
     string_bytes: usize,
+    table: Option<TableOptions>,
 ) -> Result<Box<dyn Iterator<Item = Result<FileRecord>> + 'a>> {
     let invalid = |message| Error { kind: ErrorKind::Invalid, message };
     let mut head = read_head(&mut input).map_err(|error| invalid(error.to_string()))?;
@@ -76,6 +81,24 @@ fn read<'a>(
     let is_rdb = rdb::begins_file(&head);
     if let Some(advice) = other_format(&head)
         && !is_rdb
+    {
+        return Err(invalid(advice));
+    }
+    let first = head.iter().find(|byte| byte.is_ascii_graphic());
+    if let Some(options) = table {
+        if head.starts_with(b"{\"") || is_rdb && head.contains(&rdb::AUXILIARY_FIELD) {
+            return Err(invalid(
+                "this is no CSV file, and names its keys itself: leave --key-template out".to_owned(),
+            ));
+        }
+        let (input, database) = (Cursor::new(head).chain(input), target.place(None).map_err(invalid)?);
+        return Ok(Box::new(
+            TableReader::new(input, options, database, pattern, string_bytes).map_err(invalid)?,
+        ));
+    }
+    if !is_rdb
+        && first.is_some_and(|first| !b"{[".contains(first))
+        && let Some(advice) = table::advice(&mut head, &mut input).map_err(invalid)?
     {
         return Err(invalid(advice));
     }
@@ -111,6 +134,10 @@ pub fn read_head(input: &mut dyn Read) -> io::Result<Vec<u8>> {
 
 /// What to do with a file of a known format that is not read.
 fn other_format(head: &[u8]) -> Option<String> {
+    let has = |name: &&str| memchr::memmem::find(head, name.as_bytes()).is_some();
+    if head.starts_with(b"PK\x03\x04") && WORKBOOK_PARTS.iter().any(has) {
+        return Some("this is a workbook: save its sheet as CSV".to_owned());
+    }
     if let Some((_, program)) = PACKED.iter().find(|(start, _)| head.starts_with(start)) {
         return Some(format!("the file is compressed: use `{program} FILE | clockwise import -`"));
     }

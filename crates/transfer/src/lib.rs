@@ -11,7 +11,7 @@
 //! | [`reader`], [`writer`], `large` | reading and writing the entries of a cluster |
 //! | `later_siblings`, `evictions`, [`flush_watch`], `flush_records` | adding siblings to a key that was missing; noticing that the target evicts or is flushed |
 //! | [`spooled`], `parts` | large collections in temporary files; joining and dividing them |
-//! | [`lines`], [`rdb`], [`import_file`] | entries as JSON lines; the snapshots of Redis; telling such files apart |
+//! | [`lines`], [`rdb`], [`table`], [`import_file`] | entries as JSON lines; the snapshots of Redis; CSV files; telling such files apart |
 //! | [`redis`], [`skipped`] | copying a running Redis; keys that are left out |
 //! | `foreign` | the login, `INFO` and error codes of a Redis |
 //! | [`follow`] | keeping a cluster equal to a Redis, and comparing both |
@@ -48,6 +48,7 @@ pub mod skipped;
 mod slot_map;
 pub mod spooled;
 pub mod storage;
+pub mod table;
 pub mod to_redis;
 pub mod utc;
 pub mod writer;

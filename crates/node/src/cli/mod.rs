@@ -118,7 +118,7 @@ enum Command {
     Restore(Box<restore::Restore>),
     /// Write the keys of a cluster as JSON lines, or into a Redis
     Export(export::Export),
-    /// Write keys from JSON lines, an RDB file or a running Redis into a cluster
+    /// Write keys from JSON lines, a CSV or RDB file, or a running Redis into a cluster
     Import(import::Import),
     /// Check a backup, or the data folder of a stopped server, for damage
     Check(check::Check),

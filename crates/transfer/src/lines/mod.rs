@@ -18,6 +18,7 @@ mod tests;
 pub(crate) use encode::write_bytes;
 pub use encode::write_entry;
 pub use output::LineOutput;
+pub(crate) use utf8::Utf8Reader;
 
 use crate::{Entry, Result, Sibling, Value, entry::Database, err, parts::PartJoiner};
 use base64::{
@@ -37,7 +38,8 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
 );
 /// Most characters of a message of the JSON parser, which quotes its input.
 const MESSAGE_CHARACTERS: usize = 300;
-const ZERO_BYTES: &str = "it has zero bytes, as UTF-16 without a byte-order mark: save the file as UTF-8";
+pub(crate) const ZERO_BYTES: &str =
+    "it has zero bytes, as UTF-16 without a byte-order mark: save the file as UTF-8";
 
 /// The message of the JSON parser without its position: the parser counts lines too, but has seen only one.
 fn cause(error: &serde_json::Error) -> String {
@@ -70,7 +72,7 @@ pub enum TargetDatabase {
 }
 
 impl TargetDatabase {
-    fn place(&mut self, named: Option<Database>) -> Result<Database, String> {
+    pub(crate) fn place(&mut self, named: Option<Database>) -> Result<Database, String> {
         match (self, named) {
             (TargetDatabase::AsNamed, _) => Ok(named.unwrap_or_default()),
             (TargetDatabase::Only(only), Some(named)) if named != *only => Err(format!(

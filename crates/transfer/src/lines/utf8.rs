@@ -1,13 +1,13 @@
 //! Text as a stream of UTF-8. A byte-order mark gives the encoding: Windows PowerShell saves the output of a program as UTF-16.
 
-use encoding_rs::{Decoder, DecoderResult, UTF_8};
+use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8};
 use std::io::{self, BufRead, BufReader, Read};
 
 /// Stands for a broken character. No UTF-8 text has this byte, so the error is reported with its line.
 const BROKEN: u8 = 0xFF;
 
 /// Unlike the reader of `encoding_rs_io`, it does not turn broken characters into valid ones. Buffers must hold a few characters.
-pub(super) struct Utf8Reader<R> {
+pub(crate) struct Utf8Reader<R> {
     input: BufReader<R>,
     /// `None` after the end of the input.
     decoder: Option<Decoder>,
@@ -15,7 +15,12 @@ pub(super) struct Utf8Reader<R> {
 
 impl<R: Read> Utf8Reader<R> {
     pub(super) fn new(input: R) -> Utf8Reader<R> {
-        Utf8Reader { input: BufReader::new(input), decoder: Some(UTF_8.new_decoder()) }
+        Utf8Reader::with_encoding(input, UTF_8)
+    }
+
+    /// `encoding`: that of an input without a mark.
+    pub(crate) fn with_encoding(input: R, encoding: &'static Encoding) -> Utf8Reader<R> {
+        Utf8Reader { input: BufReader::new(input), decoder: Some(encoding.new_decoder()) }
     }
 }
 

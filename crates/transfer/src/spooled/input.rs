@@ -33,7 +33,8 @@ impl SpooledInput {
             spooled.bytes += count;
             on_bytes(count);
             if spooled.blocks.len_in_memory() > BLOCKS_IN_MEMORY {
-                let why = "no temporary file can hold it until its checksum is checked: set TMPDIR, or save it as a file";
+                let why =
+                    "no temporary file can hold it until it is checked: set TMPDIR, or save it as a file";
                 return Err(failed(why.to_owned()));
             }
         }

@@ -16,4 +16,4 @@ pub use collection::SpooledCollection;
 pub(crate) use collection::{ItemSpooler, regroup};
 pub(crate) use file::{Spool, lack_of_space};
 pub use input::SpooledInput;
-pub(crate) use sort::{duplicate, sorted, sorted_without_repeats};
+pub(crate) use sort::{duplicate, sorted, sorted_with_repeats, sorted_without_repeats};

@@ -14,6 +14,9 @@ const MERGED_RUNS: usize = if cfg!(test) { 3 } else { 16 };
 /// The number of an item in the order, its field or member, and its value or score.
 type SortedItem = (i128, Bytes, Bytes);
 
+/// Gets a field or member that is there twice, with both values, the lower first. Unless it fails, the second item is left out.
+type OnRepeat = fn(&[u8], [&[u8]; 2]) -> Result<()>;
+
 /// The error about a collection that has a field or member twice.
 pub(crate) fn duplicate() -> Error {
     err!(Invalid, "a field or member is there twice")
@@ -21,20 +24,28 @@ pub(crate) fn duplicate() -> Error {
 
 /// The same items in an order. Fails if two of them have the same place in it.
 pub(crate) fn sorted(collection: &SpooledCollection, order: ItemOrder) -> Result<SpooledCollection> {
-    sort(collection, order, false)
+    sort(collection, order, |_, _| Err(duplicate()))
 }
 
 /// One item for each field or member, in the order of their names.
 pub(crate) fn sorted_without_repeats(collection: &SpooledCollection) -> Result<SpooledCollection> {
-    sort(collection, ItemOrder::Name, true)
+    sorted_with_repeats(collection, |_, _| Ok(()))
 }
 
-fn sort(collection: &SpooledCollection, order: ItemOrder, drops_repeats: bool) -> Result<SpooledCollection> {
+/// The same, and `on_repeat` may refuse a repeat.
+pub(crate) fn sorted_with_repeats(
+    collection: &SpooledCollection,
+    on_repeat: OnRepeat,
+) -> Result<SpooledCollection> {
+    sort(collection, ItemOrder::Name, on_repeat)
+}
+
+fn sort(collection: &SpooledCollection, order: ItemOrder, on_repeat: OnRepeat) -> Result<SpooledCollection> {
     if is_sorted(collection, order)? {
         return Ok(collection.clone());
     }
     let (mut out, mut blocks) =
-        (RunWriter::new(collection.kind(), drops_repeats), collection.blocks().peekable());
+        (RunWriter::new(collection.kind(), on_repeat), collection.blocks().peekable());
     while blocks.peek().is_some() {
         let (mut run, mut bytes) = (Vec::new(), 0);
         while bytes < RUN_BYTES
@@ -52,7 +63,7 @@ fn sort(collection: &SpooledCollection, order: ItemOrder, drops_repeats: bool) -
         if runs.len() == 1 {
             return Ok(all);
         }
-        out = RunWriter::new(all.kind(), drops_repeats);
+        out = RunWriter::new(all.kind(), on_repeat);
         runs.chunks(MERGED_RUNS).try_for_each(|runs| merge(runs, &all, order, &mut out))?;
     }
 }
@@ -105,7 +116,7 @@ fn merge(
 /// Writes sorted runs into one file.
 struct RunWriter {
     kind: ValueType,
-    drops_repeats: bool,
+    on_repeat: OnRepeat,
     spooler: ItemSpooler,
     /// The blocks of each complete run.
     runs: Vec<Range<usize>>,
@@ -114,10 +125,10 @@ struct RunWriter {
 }
 
 impl RunWriter {
-    fn new(kind: ValueType, drops_repeats: bool) -> RunWriter {
+    fn new(kind: ValueType, on_repeat: OnRepeat) -> RunWriter {
         RunWriter {
             kind,
-            drops_repeats,
+            on_repeat,
             spooler: ItemSpooler::default(),
             runs: Vec::new(),
             block: Vec::new(),
@@ -126,8 +137,8 @@ impl RunWriter {
     }
 
     fn push(&mut self, item: SortedItem) -> Result<()> {
-        if self.block.last().is_some_and(|last| last.1 == item.1) {
-            return if self.drops_repeats { Ok(()) } else { Err(duplicate()) };
+        if let Some(last) = self.block.last().filter(|last| last.1 == item.1) {
+            return (self.on_repeat)(&item.1, [&last.2, &item.2]);
         }
         if self.block_bytes >= BLOCK_BYTES / 2 {
             self.write_block()?;

@@ -1,4 +1,4 @@
-//! Imports JSON lines or an RDB file. All input is checked before a key is written, except plain lines in a pipe: each stands for itself.
+//! Imports JSON lines, a table or an RDB file. All input is checked before a key is written, except plain JSON lines in a pipe: each stands for itself.
 
 use super::{Import, skipped::SkipReport, summary};
 use crate::{
@@ -39,13 +39,13 @@ enum ImportInput {
 }
 
 impl ImportInput {
-    fn new(mut file: File, is_read_once: bool, progress: &Progress) -> CommandResult<ImportInput> {
+    fn new(mut file: File, flags: &Import, progress: &Progress) -> CommandResult<ImportInput> {
         let metadata = file.metadata()?;
         if metadata.is_file() {
             return Ok(ImportInput::File { start: file.stream_position()?, bytes: metadata.len(), file });
         }
         let head = import_file::read_head(&mut file)?;
-        if is_read_once || !import_file::has_checksum(&head) {
+        if flags.check || !(import_file::has_checksum(&head) || flags.table.is_given()) {
             return Ok(ImportInput::Pipe { head, rest: file });
         }
         progress.begin("reading");
@@ -90,7 +90,7 @@ fn open(path: Option<&Path>) -> CommandResult<(File, String)> {
     let Some(path) = path.filter(|path| *path != Path::new("-")) else {
         if path.is_none() && io::stdin().is_terminal() {
             return Err(
-                "name an RDB file or one with JSON lines, pipe it in, or give --from redis://HOST:PORT"
+                "name an RDB or CSV file or one with JSON lines, pipe it in, or give --from redis://HOST:PORT"
                     .into(),
             );
         }
@@ -182,17 +182,18 @@ pub(super) fn import(flags: &Import) -> CommandResult {
     let cluster = (!flags.check).then(|| flags.transfer.cluster(&flags.keyspace.server())).transpose()?;
     let line = flags.transfer.show_progress();
     let progress = line.progress();
-    let input = ImportInput::new(file, flags.check, &progress).map_err(|error| format!("{name}: {error}"))?;
+    let input = ImportInput::new(file, flags, &progress).map_err(|error| format!("{name}: {error}"))?;
     let string_bytes =
         cluster.as_ref().map_or(flags.checked_string_bytes(), |cluster| cluster.string_bytes());
-    let records = || {
+    let records = |is_validated| {
         let bytes = input.reader(&progress).map_err(|error| format!("{name}: {error}"))?;
-        import_file::records(bytes, target(flags), flags.pattern(), string_bytes)
+        let table = flags.table.options(cluster.as_ref(), is_validated);
+        import_file::records(bytes, target(flags), flags.pattern(), string_bytes, table)
             .map_err(|error| format!("{name}: {error}"))
     };
     progress.begin("checking");
     if !matches!(input, ImportInput::Pipe { .. }) && !flags.check {
-        for record in records()? {
+        for record in records(false)? {
             let record = record.map_err(|error| format!("{name}, {error}. Nothing was imported"))?;
             if let FileRecord::Entry(entry) = record {
                 progress.add(1, entry.bytes() as u64);
@@ -205,7 +206,7 @@ pub(super) fn import(flags: &Import) -> CommandResult {
     let keys = SkipReport { json: flags.json, count: 0 };
     let (mut report, mut counts) =
         (FileReport { keys, omissions: 0, listed: Vec::new() }, Written::default());
-    let read = records()?.try_for_each(|record| -> CommandResult<()> {
+    let read = records(!flags.check)?.try_for_each(|record| -> CommandResult<()> {
         match record {
             Ok(FileRecord::Entry(entry)) => match &mut writer {
                 Some((writer, flushes)) => {

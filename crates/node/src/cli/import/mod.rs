@@ -1,10 +1,11 @@
-//! `clockwise import`: writes keys from JSON lines or from a Redis into a cluster.
+//! `clockwise import`: writes keys from a file or from a Redis into a cluster.
 
 mod check;
 mod file;
 mod follow;
 mod redis;
 pub(super) mod skipped;
+mod table;
 mod verify;
 
 use super::{redis_login::SourceLogin, transfer_flags::TransferFlags};
@@ -32,8 +33,9 @@ const REDIS_HEADING: &str = "Copying a Redis";
 /// The flags of `import`.
 #[derive(Args)]
 #[command(after_help = "Exit codes: 0 done, 1 failed, 2 wrong usage, 3 done, except for what is named.")]
+#[command(mut_arg("client_key", |key| key.value_parser(table::tls_key())))]
 pub struct Import {
-    /// RDB file, or JSON lines as `export` writes them, also gzipped; - is standard input [default: standard input]
+    /// RDB file, CSV or TSV file, or JSON lines as `export` writes them, also gzipped; - is standard input [default: standard input]
     #[arg(conflicts_with = "from")]
     file: Option<PathBuf>,
     /// Only keys that match this glob, such as 'cart:*'
@@ -79,6 +81,8 @@ pub struct Import {
     from: Option<String>,
     #[command(flatten, next_help_heading = REDIS_HEADING)]
     source: SourceLogin,
+    #[command(flatten, next_help_heading = "CSV and TSV files")]
+    table: table::TableFlags,
 }
 
 impl Import {

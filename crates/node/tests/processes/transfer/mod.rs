@@ -22,6 +22,7 @@ mod rdb_files;
 mod replacing;
 mod restoring;
 mod streams;
+mod tables;
 mod to_redis;
 mod whole_copies;
 mod workload;

@@ -73,7 +73,7 @@ pub(super) fn golden() -> impl Iterator<Item = (Vec<u8>, Vec<u8>)> {
 }
 
 pub(super) fn read(input: impl Read) -> Result<Vec<FileRecord>, String> {
-    import_file::records(input, TargetDatabase::AsNamed, None, clockwise_core::limits::STRING_BYTES)
+    import_file::records(input, TargetDatabase::AsNamed, None, clockwise_core::limits::STRING_BYTES, None)
         .and_then(Iterator::collect)
         .map_err(|error| error.message)
 }
