@@ -86,7 +86,9 @@ fn read<'a>(
     }
     let first = head.iter().find(|byte| byte.is_ascii_graphic());
     if let Some(options) = table {
-        if head.starts_with(b"{\"") || is_rdb && head.contains(&rdb::AUXILIARY_FIELD) {
+        if first == Some(&b'{') && options.columns.is_empty()
+            || is_rdb && head.contains(&rdb::AUXILIARY_FIELD)
+        {
             return Err(invalid(
                 "this is no CSV file, and names its keys itself: leave --key-template out".to_owned(),
             ));

@@ -14,7 +14,8 @@ use time::{
 static TIME: LazyLock<OwnedFormatItem> = LazyLock::new(|| {
     let description = "[year]-[month padding:none]-[day padding:none][optional [[first [T][ ]]\
         [hour padding:none]:[minute][optional [:[second][optional [.[subsecond]]]]]\
-        [optional [[first [Z][[offset_hour sign:mandatory padding:none]:[offset_minute]]]]]]]";
+        [optional [[first [Z][[offset_hour sign:mandatory padding:none]\
+        [optional [[optional [:]][offset_minute]]]]]]]]]";
     parse_owned::<2>(description).expect("the description is valid")
 });
 
@@ -62,6 +63,8 @@ mod tests {
             ("2031-05-17 08:00", "2031-05-17T08:00:59Z"),
             ("2031-05-17t08:00:07z", "2031-05-17T08:00:07Z"),
             ("2031-01-01T01:00:00+02:00", "2030-12-31T23:00:00Z"),
+            ("2031-01-01T01:00:00+0230", "2030-12-31T22:30:00Z"),
+            ("2031-01-01 01:00:00-02", "2031-01-01T03:00:00Z"),
             ("2031-1-2T1:00-00:30", "2031-01-02T01:30:59Z"),
             ("2031-01-01T01:00:00-02:30", "2031-01-01T03:30:00Z"),
         ] {

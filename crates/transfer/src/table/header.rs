@@ -118,7 +118,14 @@ impl Header {
             }
             names => {
                 let row = Row { cells: names.iter().map(|name| name.trim()).collect(), ..Row::default() };
-                Some((likely.map_or(samples[0].dialect, |it| it.0), Header::new(row)))
+                let fits =
+                    |it: &&Sample| it.rows.first().is_some_and(|first| first.cells.len() == names.len());
+                let mut fitting = samples.iter().filter(fits);
+                let sample = fitting.next().unwrap_or(&samples[0]);
+                if names.len() > 1 && fitting.next().is_some() {
+                    return Err("several delimiters fit its first row: give --delimiter".to_owned());
+                }
+                Some((sample.dialect, Header::new(row)))
             }
         };
         let error = samples.iter().filter_map(|it| it.error.clone()).next_back();

@@ -43,6 +43,7 @@ pub(crate) struct TableReader<'a> {
     /// The line and the length of the first row below the last header.
     first_row: Option<(u64, usize)>,
     seen: Option<SeenKeys>,
+    named_doubts: Vec<&'static str>,
     /// Comes before the next row.
     queued: Option<FileRecord>,
 }
@@ -69,6 +70,7 @@ impl<'a> TableReader<'a> {
             pattern,
             string_bytes,
             first_row: None,
+            named_doubts: Vec::new(),
             queued: None,
         })
     }
@@ -104,16 +106,34 @@ impl<'a> TableReader<'a> {
         self.check_cells()?;
         self.first_row.get_or_insert((line, row.cells.len()));
         let entry = self.converter.entry(row, self.database, self.string_bytes)?;
-        if row.may_be_several {
-            let warning =
-                format!("line {line} has a quoted cell with lines that look like rows: check its quotes");
-            self.queued = Some(FileRecord::Warning(warning));
+        if let Some(doubt) = self.doubts().find(|doubt| !self.named_doubts.contains(doubt)) {
+            self.queued = Some(FileRecord::Warning(format!("line {line} is the first that {doubt}")));
+            self.named_doubts.push(doubt);
         }
         if self.pattern.as_ref().is_some_and(|pattern| !pattern.matches(entry.key.name())) {
             return Ok(None);
         }
         self.seen.iter_mut().for_each(|seen| seen.add(entry.key.name().clone(), line));
         Ok(Some(FileRecord::Entry(entry)))
+    }
+
+    /// What is odd about a row that may still be right.
+    fn doubts(&self) -> impl Iterator<Item = &'static str> + use<> {
+        let is_float =
+            |cell: &str| (cell.ends_with(".0") || cell.contains("E+")) && cell.parse::<f64>().is_ok();
+        [
+            (self.row.may_be_several, "has lines like rows within a cell: check its quotes"),
+            (
+                self.converter.key.columns().any(|at| is_float(&self.row.cells[*at])),
+                "has a number such as 12.0 or 1.2E+11 in its key: check that no program has reformatted the column",
+            ),
+            (
+                self.header.names.len() > 1 && self.row.filled().nth(1).is_none(),
+                "has only one filled cell, and becomes a key: check that it is no title or note",
+            ),
+        ]
+        .into_iter()
+        .filter_map(|(applies, doubt)| applies.then_some(doubt))
     }
 
     /// What to say about the header, or a row above it.

@@ -174,9 +174,23 @@ fn options_choose_the_form_of_keys_and_settle_what_is_ambiguous() {
     ] {
         assert_eq!(read(file, options).0.join(";"), keys, "{file:?}");
     }
-    assert!(read("id,a\n1,\"x\n2,y\n3,5\"\n", options()).1.contains("line 2 has a quoted cell with lines"));
+    assert_refused("1;2,5\n", TableOptions { columns: names("id,a"), ..options() }, "give --delimiter");
     for bad in ["a{", "a}", "{}", "{a{b}}", "{{a}"] {
         assert!(bad.parse::<Template>().is_err(), "{bad}");
+    }
+}
+
+#[test]
+fn the_first_row_of_each_doubtful_kind_gets_a_warning() {
+    for (rows, doubt) in [
+        ("1,\"x\n2,y\n3,5\"\n4,z", "has lines like rows"),
+        ("12.0,x\n13.0,y", "has a number such as"),
+        ("4.00638E+12,x\n1,y", "has a number such as"),
+        ("Source: shop,\nPage 1,", "has only one filled cell"),
+    ] {
+        let (keys, said) = read(format!("id,a\n0,x\n{rows}"), options());
+        assert!(said.contains(&format!("line 3 is the first that {doubt}")), "{said}");
+        assert_eq!((keys.len(), said.matches("Warning").count()), (3, 1), "{said}");
     }
 }
 
