@@ -119,7 +119,7 @@ enum Command {
     /// Write the keys of a cluster as JSON lines, or into a Redis
     Export(export::Export),
     /// Write keys from JSON lines, a CSV or RDB file, or a running Redis into a cluster
-    Import(import::Import),
+    Import(Box<import::Import>),
     /// Check a backup, or the data folder of a stopped server, for damage
     Check(check::Check),
     /// Print the script with which a shell completes commands and flags

@@ -205,7 +205,7 @@ fn an_expiry_is_a_duration_with_a_unit_or_a_time() {
             clock_offset_ms: 500_000,
             ..options()
         };
-        records(format!("id,e\n1,{cell}\n"), Some(options)).map(|records| match &records[..] {
+        records(format!("id,a,e\n1,x,{cell}\n"), Some(options)).map(|records| match &records[..] {
             [FileRecord::Entry(entry)] => entry.siblings[0].expires_ms,
             other => panic!("{other:?}"),
         })
