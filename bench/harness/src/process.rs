@@ -124,6 +124,12 @@ pub fn usage(roots: &[i32]) -> Usage {
     usage
 }
 
+/// CPU seconds of this process, with the children that it has waited for.
+pub fn own_cpu_s() -> f64 {
+    let ticks = stat("/proc/self/stat").map_or(0, |it| it.user_ticks + it.system_ticks);
+    ticks as f64 / rustix::param::clock_ticks_per_second() as f64
+}
+
 /// The id of each thread of a process, and the text of one of its files.
 fn thread_files(pid: i32, file: &str) -> impl Iterator<Item = (i32, String)> {
     fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten().filter_map(move |task| {

@@ -73,7 +73,11 @@ impl NamespaceCluster {
         self.first_port + (server * SERVER_PORTS + offset) as u16
     }
 
-    fn namespace_port(&self, server: usize, namespace: usize) -> u16 {
+    pub fn plain_port(&self, server: usize) -> u16 {
+        self.port(server, 1)
+    }
+
+    pub fn namespace_port(&self, server: usize, namespace: usize) -> u16 {
         self.port(server, LISTENERS.len() + 1 + namespace)
     }
 

@@ -6,6 +6,8 @@ mod messages;
 mod neighbour;
 mod plot;
 mod soak;
+mod transfer;
+mod transfer_data;
 mod workloads;
 
 use anyhow::{Result, ensure};
@@ -34,6 +36,8 @@ enum Scenario {
     Publish,
     /// Sessions, a job queue, a capped stream and a full cache, with a backup and a server that is down
     Soak(soak::SoakOptions),
+    /// Export, backup, verify, import and restore, of a namespace and of the sharded keyspace
+    Transfer(transfer::TransferOptions),
 }
 
 fn main() -> ExitCode {
@@ -47,6 +51,7 @@ fn run(options: &Options) -> Result<()> {
         Scenario::Neighbour(options) => neighbour::run(&program, options)?,
         Scenario::Publish => messages::publish(&program)?,
         Scenario::Soak(options) => soak::run(&program, options)?,
+        Scenario::Transfer(options) => transfer::run(&program, options)?,
     };
     ensure!(missed.is_empty(), "{}", missed.join("; "));
     Ok(())
