@@ -1,20 +1,25 @@
 //! Writes entries into a cluster, pipelined to the coordinator of each key, at strict quorum.
 //!
-//! One plain string is one `SET`, and one collection is one `RESTORE`. Any other entry takes two steps: the writer reads
-//! the key's context, and then replaces what the context covers. So a second attempt does not add to the siblings of the first.
+//! Neighbours in a slot share a block. Otherwise one plain string is one `SET`, and one collection is one `RESTORE`.
+//! Any other entry takes two steps: the writer reads the key's context, and then replaces what the context covers. So a second attempt
+//! does not add to the siblings of the first.
 //!
 //! A large collection is written alone: its server reads no further command while it loads the collection. Above
 //! [`UNDIVIDED_BYTES`] it is staged in parts, and the last `CW.LOAD` takes the place of `RESTORE`. So is a string of that size.
 //!
-//! After a failure, the failed entry and all later ones of its connection are written again. So the last entry of a key wins.
+//! After a failure, the failed entry and all later ones of its connection are written again, each by itself. So the last entry of a
+//! key wins, and a busy or forbidden key fails no other.
 //!
 //! A writer of [only missing keys](Writer::only_missing) uses the conditional forms of these commands. It repeats no entry that has a good
 //! reply, because a client may have consumed the key since.
 
+mod block;
 mod commands;
 mod filling;
+mod written;
 
 pub(crate) use filling::RefusedKeys;
+pub use written::Written;
 
 use crate::{
     Cluster, Entry, Error, Key, Kind, Pace, Progress, Result, Sibling, Value,
@@ -26,6 +31,7 @@ use crate::{
     reader::await_delivery,
     retry::{Retry, Setback},
 };
+use block::{SlotEntries, leading_block, push_block, receive_kept};
 use bytes::Bytes;
 use clockwise_commands::limits::UNPAGED_BYTES;
 use clockwise_commands::{LOAD_LOST, collection::ValueType, limits::UNDIVIDED_BYTES, rdb};
@@ -60,40 +66,6 @@ pub struct WriteOptions {
     pub progress: Progress,
 }
 
-/// What a writer has done.
-#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
-pub struct Written {
-    /// Keys that the cluster has acknowledged.
-    pub keys: u64,
-    /// Bytes of their names and values.
-    pub bytes: u64,
-    /// Keys that were left out because all their values had expired.
-    pub expired: u64,
-    /// Keys that were written without their [oldest siblings](Entry::excess_siblings). A warning names each.
-    pub trimmed: u64,
-    /// Damaged streams that were left out. A warning names each.
-    pub damaged: u64,
-    /// Keys that were left out because they [exist](Writer::only_missing).
-    pub kept: u64,
-    /// The cluster was [seen](Writer::watch_evictions) to evict keys, perhaps some of these.
-    pub has_evicted: bool,
-    /// A client's write that was to be [kept](Writer::only_missing) may be hidden by a sibling. A warning says why.
-    pub may_hide_writes: bool,
-}
-
-impl std::ops::AddAssign for Written {
-    fn add_assign(&mut self, more: Written) {
-        self.keys += more.keys;
-        self.bytes += more.bytes;
-        self.expired += more.expired;
-        self.trimmed += more.trimmed;
-        self.damaged += more.damaged;
-        self.kept += more.kept;
-        self.has_evicted |= more.has_evicted;
-        self.may_hide_writes |= more.may_hide_writes;
-    }
-}
-
 /// What an entry waits for.
 #[derive(Clone, Copy, Debug)]
 enum Awaited {
@@ -103,6 +75,8 @@ enum Awaited {
     Writes(usize),
     /// The reply to a write that is refused if the key exists.
     Creation,
+    /// The reply to a block of this many entries.
+    Block(usize),
 }
 
 /// Writes entries. Each replaces what its key holds, so a transfer can be repeated.
@@ -113,6 +87,11 @@ pub struct Writer {
     pipelines: Pipelines,
     /// The last `CW.LOAD` of the staged collection, until it is acknowledged. No other entry is sent meanwhile.
     last_part: Option<Vec<Bytes>>,
+    gathered: SlotEntries,
+    /// False once a block was refused for good, as it is for a user with few commands.
+    sends_blocks: bool,
+    /// So many entries of the backlog are repeated, and form no block.
+    repeated: usize,
     /// Entries to be sent, in order. An entry without siblings is a deletion.
     backlog: VecDeque<Entry>,
     /// For each connection, its entries without an acknowledgement.
@@ -156,6 +135,9 @@ impl Writer {
             cluster: cluster.clone(),
             pipelines: Pipelines::new(cluster),
             last_part: None,
+            gathered: SlotEntries::default(),
+            sends_blocks: true,
+            repeated: 0,
             backlog: VecDeque::new(),
             sent: Vec::new(),
             sent_weight: 0,
@@ -259,7 +241,7 @@ impl Writer {
             self.evictions.iter_mut().try_for_each(|watch| watch.look(&entry, self.only_missing))?;
         }
         if !self.only_missing || plain_value(&entry).is_some() {
-            self.backlog.push_back(entry);
+            self.gathered.push(entry, &mut self.backlog);
         } else if self.refused.is_some() {
             self.held.push(entry);
         } else {
@@ -321,7 +303,8 @@ impl Writer {
 
     /// Queues the deletion of a key, in order with the entries.
     pub(crate) fn delete(&mut self, key: Key) -> Result<()> {
-        self.backlog.push_back(Entry { key: key.within(self.cluster.namespace()), siblings: Vec::new() });
+        let deletion = Entry { key: key.within(self.cluster.namespace()), siblings: Vec::new() };
+        self.gathered.push(deletion, &mut self.backlog);
         self.run(self.received_at.elapsed() > SETTLE)
     }
 
@@ -354,14 +337,21 @@ impl Writer {
 
     /// Sends the backlog, with retries. `to_end`: also waits for all acknowledgements.
     fn run(&mut self, to_end: bool) -> Result<()> {
-        while let Err(setback) =
-            self.send_backlog().and_then(|()| if to_end { self.receive_down_to(0) } else { Ok(()) })
-        {
-            self.take_back(&setback);
-            self.retry.failed(setback)?;
+        if to_end {
+            self.gathered.end(&mut self.backlog);
+        }
+        loop {
+            let has_sent_blocks = self.sends_blocks;
+            let sent =
+                self.send_backlog().and_then(|()| if to_end { self.receive_down_to(0) } else { Ok(()) });
+            let Err(setback) = sent else { return Ok(()) };
+            let is_block_refused = has_sent_blocks && !self.sends_blocks;
+            self.take_back(&setback, is_block_refused || setback.may_pass());
+            if !is_block_refused {
+                self.retry.failed(setback)?;
+            }
             self.pipelines.reset();
         }
-        Ok(())
     }
 
     fn send_backlog(&mut self) -> Result<(), Setback> {
@@ -397,7 +387,14 @@ impl Writer {
                 self.options.progress.warn_once(UNCHOSEN_LEVELS.to_owned());
             }
             large_bytes.map(|bytes| pipeline.allow_time_for(bytes)).transpose()?;
-            let awaited = if entry.siblings.is_empty() {
+            // A block needs a majority, whatever the level of the connection is.
+            let may_share = self.sends_blocks && self.repeated == 0 && pipeline.is_strict;
+            let block = leading_block(&self.backlog, if may_share { self.window } else { 0 })
+                .filter(|keys| self.backlog.range(..keys).all(|it| !self.in_two_steps.contains(&it.key)));
+            let awaited = if let Some(keys) = block {
+                push_block(pipeline, self.backlog.range(..keys), self.only_missing)?;
+                Awaited::Block(keys)
+            } else if entry.siblings.is_empty() {
                 pipeline.push(&[b"DEL", entry.key.name()])?;
                 Awaited::Writes(1)
             } else if let Some(sibling) = plain_value(entry) {
@@ -408,9 +405,12 @@ impl Writer {
                 self.in_two_steps.insert(entry.key.clone());
                 Awaited::Context
             };
-            self.sent_weight += weight(entry);
             self.sent.resize_with(self.pipelines.open.len(), VecDeque::new);
-            self.sent[index].extend(self.backlog.pop_front().map(|entry| (entry, awaited)));
+            for entry in self.backlog.drain(..block.unwrap_or(1)) {
+                self.sent_weight += weight(&entry);
+                self.sent[index].push_back((entry, awaited));
+            }
+            self.repeated = self.repeated.saturating_sub(1);
             if large_bytes.is_some() {
                 self.receive_down_to(0)?;
                 self.pipelines.open[index].allow_time_for(0)?;
@@ -440,24 +440,33 @@ impl Writer {
         while self.sent_weight > most {
             let index = (0..self.sent.len()).max_by_key(|index| self.sent[*index].len());
             let index = index.expect("entries with weight have a connection");
-            for _ in 0..self.sent[index].len().div_ceil(4) {
-                self.receive(index)?;
+            let mut wanted = self.sent[index].len().div_ceil(4);
+            while wanted > 0 {
+                wanted = wanted.saturating_sub(self.receive(index)?);
             }
         }
         self.received_at = Instant::now();
         self.pipelines.flush()
     }
 
-    /// Takes the replies for the oldest entry of a connection.
-    fn receive(&mut self, index: usize) -> Result<(), Setback> {
+    /// Takes the replies for the oldest entry or block of a connection. Returns the number of entries.
+    fn receive(&mut self, index: usize) -> Result<usize, Setback> {
         let (pipeline, sent) = (&mut self.pipelines.open[index], &mut self.sent[index]);
         let (entry, awaited) = sent.front().expect("the caller has counted the entries");
-        let mut is_kept = false;
+        let (mut count, mut kept) = (1, Vec::new());
         let next = match *awaited {
+            Awaited::Block(keys) => {
+                let reply = receive_kept(pipeline).map(|positions| kept = positions);
+                self.sends_blocks &=
+                    !reply.as_ref().is_err_and(|it| it.error.reply().is_some() && !it.may_pass());
+                count = keys;
+                reply.map(|()| None)
+            }
             Awaited::Creation => {
                 let reply = pipeline.receive();
-                is_kept =
+                let is_kept =
                     reply.as_ref().map_or_else(|setback| is_busy(&setback.error), |it| *it == Reply::Null);
+                kept.extend(is_kept.then_some(0));
                 if is_kept { Ok(None) } else { reply.map(|_| None) }
             }
             Awaited::Context => pipeline
@@ -476,15 +485,21 @@ impl Writer {
             && self.only_missing
         {
             // The next reply is that of the next entry, and `take_back` reads on.
-            self.in_doubt += u64::from(refusal == crate::ReplyError::UnknownOutcome);
-            self.backlog.push_front(sent.pop_front().expect("the entry was just seen").0);
+            self.in_doubt += if refusal == crate::ReplyError::UnknownOutcome { count as u64 } else { 0 };
+            sent.drain(..count).rev().for_each(|(entry, _)| self.backlog.push_front(entry));
         }
         let next = next?;
-        let (entry, _) = sent.pop_front().expect("the entry was just seen");
-        if let Some(count) = next {
-            sent.push_back((entry, Awaited::Writes(count)));
-            return Ok(());
+        for at in 0..count {
+            let (entry, _) = self.sent[index].pop_front().expect("the entry was sent");
+            match next {
+                Some(writes) => self.sent[index].push_back((entry, Awaited::Writes(writes))),
+                None => self.acknowledged(entry, kept.binary_search(&at).is_ok()),
+            }
         }
+        Ok(count)
+    }
+
+    fn acknowledged(&mut self, entry: Entry, is_kept: bool) {
         if plain_value(&entry).is_none() && !entry.siblings.is_empty() {
             self.in_two_steps.remove(&entry.key);
         }
@@ -500,17 +515,16 @@ impl Writer {
             self.options.progress.add(1, entry.bytes() as u64);
         }
         self.retry.succeeded();
-        Ok(())
     }
 
     /// Returns all unacknowledged entries to the backlog. First the connections that work are read to their end, so that no write
     /// of this attempt is applied after those of the next.
-    fn take_back(&mut self, setback: &Setback) {
+    fn take_back(&mut self, setback: &Setback, goes_on: bool) {
         let is_broken = |pipeline: &Pipeline| {
             setback.error.reply().is_none() && setback.server.as_deref() == Some(pipeline.address())
         };
         for index in 0..self.pipelines.open.len() {
-            if !setback.may_pass() || is_broken(&self.pipelines.open[index]) {
+            if !goes_on || is_broken(&self.pipelines.open[index]) {
                 continue;
             }
             if !self.only_missing {
@@ -541,6 +555,7 @@ impl Writer {
             self.last_part = None;
         }
         self.in_two_steps.clear();
+        self.repeated = self.backlog.len();
         (self.sent_weight, self.window) = (0, (self.window / 2).max(1));
     }
 }

@@ -15,6 +15,7 @@ use crate::{
     Change, ChangeResult, Command, Draft, Exceeded, Fault, PopTimeout, PubSubCommand, Script, SetReply,
     Steps, blocking,
     command::{Handler, division::Division},
+    cw::put,
     items::moves::Move,
     limits::{ENCODING_BYTES, LCS_CELLS},
     reply::{HAS_SIBLINGS, error, integer, ok},
@@ -185,6 +186,7 @@ impl Executor<'_> {
                 Command::Modify { change: Change::Command(_), .. } if *spec == strings::SET => {
                     self.on(key, |draft| unshared(strings::set_if_equal(args, draft), draft))
                 }
+                Command::Modify { .. } if *spec == put::CW_PUT => self.put_block(key, args),
                 Command::PubSub(PubSubCommand::Publish(message)) if key::is_namespaced(key) => {
                     messages::publish(&message, key, self.slot, &mut self.messages)
                         .map_err(Abort::Fault)?
@@ -200,6 +202,22 @@ impl Executor<'_> {
                 }
             },
         }
+    }
+
+    /// `CW.PUT`: all keys are written, or none.
+    fn put_block(&mut self, first: &Bytes, args: &Args) -> Result<Reply, Abort> {
+        let (keys, changes) = match put::changes(args, database_of(first)) {
+            Ok(block) => block,
+            Err(error) => return Ok(Reply::from(&error)),
+        };
+        self.slot.load(&keys).map_err(|_| self.fault())?;
+        let mut kept = Vec::new();
+        for (at, (key, change)) in keys.iter().zip(changes).enumerate() {
+            if matches!(self.change(key, change)?, ChangeResult::Reply(Reply::Null)) {
+                kept.push(integer(at));
+            }
+        }
+        Ok(Reply::Array(kept))
     }
 
     /// Runs a parsed command with stored keys.

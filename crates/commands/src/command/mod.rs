@@ -193,10 +193,13 @@ impl Call {
         }
     }
 
-    /// Whether the command is a change that no command on another slot may pass. A namespace has only one slot.
+    /// Whether the command is a change that no command on another slot may pass. A namespace has only one slot, and the blocks of
+    /// an import must overlap.
     #[inline]
     pub fn is_barrier(&self) -> bool {
-        self.uses_several_keys() && !self.is_namespaced()
+        self.uses_several_keys()
+            && !self.is_namespaced()
+            && !matches!(self.spec.division, Some(division::Division::ByClient))
     }
 
     /// Whether the command is a single request in a namespace.

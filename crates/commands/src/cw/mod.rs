@@ -5,6 +5,7 @@ pub(crate) mod fetch_load;
 pub(crate) mod key_reports;
 pub(crate) mod namespace;
 pub(crate) mod prove;
+pub(crate) mod put;
 pub(crate) mod transfer;
 
 use crate::{

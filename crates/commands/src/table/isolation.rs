@@ -16,7 +16,7 @@ const HARMLESS: &str = "acl|cat acl|genpass acl|load acl|save acl|whoami client|
 const SCOPED: &str = "acl|dryrun acl|getuser acl|list acl|users auth client|kill client|list client|tracking client|unblock \
     cluster|countkeysinslot cluster|info cluster|keyslot cluster|myid cluster|nodes cluster|shards cluster|slots config|get \
     config|resetstat config|set cw.del cw.dump cw.explain cw.fetch cw.get cw.keys|hot cw.keys|largest cw.keys|locked cw.keys|search \
-    cw.keys|siblings cw.list cw.load cw.once cw.read cw.set dbsize flushall flushdb hello info keys memory|stats psubscribe publish \
+    cw.keys|siblings cw.list cw.load cw.once cw.put cw.read cw.set dbsize flushall flushdb hello info keys memory|stats psubscribe publish \
     pubsub|channels pubsub|numpat pubsub|numsub pubsub|shardchannels pubsub|shardnumsub punsubscribe randomkey reset scan \
     script|exists script|flush script|load select slowlog|get slowlog|len slowlog|reset subscribe unsubscribe";
 

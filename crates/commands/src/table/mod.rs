@@ -81,6 +81,7 @@ pub static COMMANDS: &[&CommandSpec] = &[
     &once::CW_ONCE,
     &admin::CW_POLICY,
     &cw::prove::CW_PROVE,
+    &cw::put::CW_PUT,
     &cw::CW_READ,
     &admin::CW_SCALE,
     &cw::CW_SESSION,

@@ -1,6 +1,7 @@
 //! `clockwise export` and `import`, and the reader and writer below them.
 
 mod acl_files;
+mod blocks;
 mod checking;
 mod collections;
 mod failures;

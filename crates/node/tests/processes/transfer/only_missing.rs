@@ -68,7 +68,7 @@ pub(super) fn run_relayed(cluster: &TestCluster, arguments: &[&str], planned: In
 }
 
 /// Returns the result as JSON.
-fn import(cluster: &TestCluster, lines: &str, planned: Interferences) -> Value {
+pub(super) fn import(cluster: &TestCluster, lines: &str, planned: Interferences) -> Value {
     let Finished { code, out: result, err } = run_relayed(
         cluster,
         &["import", &save(cluster, "lines", lines), "--only-missing", "--json", "--allow-eviction"],
@@ -79,7 +79,7 @@ fn import(cluster: &TestCluster, lines: &str, planned: Interferences) -> Value {
 }
 
 /// The export of what these commands write. The cluster is empty afterwards.
-fn lines_of(cluster: &TestCluster, commands: &str) -> String {
+pub(super) fn lines_of(cluster: &TestCluster, commands: &str) -> String {
     let mut pipe = connect(cluster.plain(0));
     commands.split("; ").for_each(|command| drop(say(&mut pipe, command)));
     let lines = succeed(cluster.cluster(0), &["export"]);
@@ -88,7 +88,7 @@ fn lines_of(cluster: &TestCluster, commands: &str) -> String {
 }
 
 #[track_caller]
-fn assert_counts(result: &Value, written: u64, kept: u64) {
+pub(super) fn assert_counts(result: &Value, written: u64, kept: u64) {
     assert!(result["keys"] == written && result["kept"] == kept, "{result}");
 }
 

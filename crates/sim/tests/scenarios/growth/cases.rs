@@ -233,7 +233,7 @@ pub const UNMEASURED: &[(&str, &str)] = &[
     ("cw.set cw.del cw.get", "a namespace refuses causal commands"),
     ("cw.once", "it wraps another command"),
     (
-        "cw.dump cw.explain cw.fetch cw.list cw.load cw.read cw.snapshot",
+        "cw.dump cw.explain cw.fetch cw.list cw.load cw.put cw.read cw.snapshot",
         "Redis has no such commands for tools",
     ),
     (
