@@ -92,6 +92,12 @@ impl Engine {
         self.cells.iter().map(|cell| cell.live_keys()).sum()
     }
 
+    /// The memory of the memtables that no table has yet.
+    pub fn unflushed_bytes(&self) -> u64 {
+        let frozen = self.cells.iter().flat_map(|cell| &cell.frozen).map(|it| it.memtable.bytes());
+        (self.cells.iter().map(|cell| cell.active.bytes()).chain(frozen).sum::<usize>()) as u64
+    }
+
     /// The bytes of all batches for the log, including the one that is not taken yet.
     pub fn logged_bytes(&self) -> u64 {
         self.stats.logged_bytes + self.batch.bytes() as u64

@@ -43,7 +43,7 @@ struct WatchedServer {
     may_evict: bool,
     /// `None`: it does not limit the writing.
     room_bytes: Option<u64>,
-    /// Since the last poll.
+    /// Since the room has last changed. A busy server measures late, and until then tells the same room.
     written_bytes: u64,
     is_written_to: bool,
     evicted_for_disk: EvictionCount,
@@ -110,17 +110,23 @@ impl ServerWatch {
             .any(|it| it.evicted_for_caches.has_risen || it.is_written_to && it.evicted_for_disk.has_risen)
     }
 
-    /// Counts a write. False: it needs [`ServerWatch::await_room`].
+    /// Counts a write, if it fits. False: it needs [`ServerWatch::await_room`].
     pub(super) fn admits(&mut self, key: &Key, bytes: u64) -> bool {
-        let mut fits = true;
+        let fits = self.owners_of(key).all(|(_, it)| {
+            let budget = |room: u64| room.saturating_sub(LEAST_DISK_BYTES) / BUDGET_PART;
+            it.room_bytes.is_none_or(|room| it.written_bytes + bytes <= budget(room))
+        });
+        if fits {
+            self.count(key, bytes);
+        }
+        fits
+    }
+
+    fn count(&mut self, key: &Key, bytes: u64) {
         for (_, server) in self.owners_of(key) {
             server.is_written_to = true;
             server.written_bytes += bytes;
-            fits &= server.room_bytes.is_none_or(|room| {
-                server.written_bytes <= room.saturating_sub(LEAST_DISK_BYTES) / BUDGET_PART
-            });
         }
-        fits
     }
 
     /// Measures until all owners have room for a write, and counts it. Compression makes it impossible to tell that for a whole copy.
@@ -130,11 +136,12 @@ impl ServerWatch {
             thread::sleep(pause);
             waited += pause;
             self.ask_servers();
-            let is_full =
-                |it: &WatchedServer| it.room_bytes.is_some_and(|room| room < bytes + LEAST_DISK_BYTES);
+            let is_full = |it: &WatchedServer| {
+                it.room_bytes.is_some_and(|room| room < it.written_bytes + bytes + LEAST_DISK_BYTES)
+            };
             let full = self.owners_of(key).find(|(_, it)| is_full(it)).map(|(address, _)| address.clone());
             let Some(address) = full else {
-                self.admits(key, bytes);
+                self.count(key, bytes);
                 return Ok(());
             };
             if waited >= FLUSH_WAIT {
@@ -187,8 +194,11 @@ impl ServerWatch {
         let addresses: BTreeSet<String> = answering.chain(self.cluster.preferred(None)).collect();
         for address in addresses {
             let mut server = self.servers.remove(&address).unwrap_or_default();
-            (server.room_bytes, server.written_bytes) = (None, 0);
+            let room_before = server.room_bytes.take();
             let asked = self.ask(&address, &mut server);
+            if server.room_bytes != room_before {
+                server.written_bytes = 0;
+            }
             server.has_answered = asked.is_ok();
             match asked {
                 Err(error) if error.is(ReplyError::NoPermission) => self.progress.warn_once(
