@@ -369,6 +369,8 @@ pub enum PageKind {
     /// For a reader that no client waits for and that keeps no part of the page. Keys and records share large buffers, and the page
     /// may end before its limit.
     Bulk,
+    /// A plain page for a reader that keeps no part of it, so that keys and records may share large buffers.
+    Shared,
 }
 
 /// A shard's storage: the cells that the shard owns.

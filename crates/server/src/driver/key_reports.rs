@@ -11,7 +11,9 @@ use clockwise_commands::{Call, Command, KeyFlag, resolve};
 use clockwise_core::{
     limits::{KEY_BYTES, SCRUB_BYTES, SCRUB_RECORDS},
     records::key::{self, Database, StoredKey},
-    records::storage::{Found, JobId, LoadError, Loaded, Lookup, Page, PageEnd, PageLimit, Storage},
+    records::storage::{
+        Found, JobId, LoadError, Loaded, Lookup, Page, PageEnd, PageKind, PageLimit, Storage,
+    },
     records::{slot::Slot, version::SlotMeta},
 };
 use clockwise_wire::resp::Args;
@@ -44,7 +46,9 @@ impl ReportPages {
 
     fn read(&mut self, store: &mut impl Storage, slot: Slot, part: StoredPart, reply: Sender<Page>) {
         let lookup = match part {
-            StoredPart::Page { after, limit } => Lookup::Job(store.page(slot, after, limit)),
+            StoredPart::Page { after, limit } => {
+                Lookup::Job(store.page_for(PageKind::Shared, slot, after, limit))
+            }
             StoredPart::Key(key) => store.get(slot, &key),
         };
         match lookup {

@@ -49,7 +49,7 @@ impl Engine {
             }
         }
         let scan = self.scan_for(range, kind, records);
-        let is_bulk = kind == PageKind::Bulk;
+        let is_bulk = matches!(kind, PageKind::Bulk | PageKind::Shared);
         self.jobs.start(|id| Work::Scan(Box::new(ScanJob { id, slot, scan, limit, is_bulk })))
     }
 }

@@ -37,12 +37,12 @@ use std::{
     time::Instant,
 };
 
-/// Each read waits for two steps of a busy shard. So while pages are below this size, all those of a question are read at once.
-const SMALL_PAGE_BYTES: usize = 16 * 1024;
+/// Each read waits for two steps of a busy shard. So about this many bytes of pages are read at once.
+const READ_AHEAD_BYTES: usize = 2 << 20;
 
 /// The answer to a question, as JSON.
 pub(super) fn answer(shared: &Shared, layout: &Layout, question: &[u8]) -> Result<String, &'static str> {
-    let until = Instant::now() + SCAN_TIMEOUT;
+    let (until, _cache) = (Instant::now() + SCAN_TIMEOUT, clockwise_heap::ThreadCache::start());
     let reader = CopyReader { shared, epoch: layout.epoch().0, until, looked_up: RefCell::default() };
     match serde_json::from_slice(question).map_err(|_| INVALID)? {
         CopyQuestion::Scan { pages, records, namespace }
@@ -101,15 +101,14 @@ impl CopyReader<'_> {
         while let Some(read) = pending.pop_front() {
             let read = self.finish(read);
             let records = read.iter().flat_map(|(page, _)| &page.records);
-            if records.map(|(key, record)| key.len() + record.len()).sum::<usize>() >= SMALL_PAGE_BYTES {
-                window = PAGES;
-            }
+            let bytes: usize = records.map(|(key, record)| key.len() + record.len()).sum();
+            window = window.min(READ_AHEAD_BYTES / bytes.max(1)).max(PAGES);
+            pending.extend(reads.by_ref().take(window.saturating_sub(pending.len() + 1)));
             results.push(match read.and_then(|(page, facts)| hash(results.len(), page, facts)) {
                 Ok(hashed) => Ok(hashed),
                 Err(ReadFailure::Slot(why)) => Err(why),
                 Err(ReadFailure::Server(why)) => return Err(why),
             });
-            pending.extend(reads.by_ref().take(window.saturating_sub(pending.len())));
         }
         Ok(json(&CopyAnswer { epoch: self.epoch, results }))
     }
