@@ -7,7 +7,7 @@ use crate::{
 };
 
 /// The command that writes the key with this number, and its line. Every third key expires.
-pub(super) fn numbered(at: usize) -> (Vec<String>, String) {
+fn numbered(at: usize) -> (Vec<String>, String) {
     let (key, value, expiry) = (format!("key:{at}"), format!("{at:0100}"), LATER_MS + at as u64);
     let (line, mut command) = (plain_line(&key, &value), vec!["SET".to_owned(), key, value]);
     if !at.is_multiple_of(3) {
@@ -18,7 +18,7 @@ pub(super) fn numbered(at: usize) -> (Vec<String>, String) {
 }
 
 /// Writes numbered keys in pipelines.
-pub(super) fn set_numbered(pipe: &mut Pipe, numbers: &[usize]) {
+fn set_numbered(pipe: &mut Pipe, numbers: &[usize]) {
     for chunk in numbers.chunks(1_000) {
         let commands: Vec<_> = chunk.iter().map(|at| numbered(*at).0).collect();
         pipe.send(&Vec::from_iter(commands.iter().map(|words| words.iter().map(String::as_bytes).collect())))

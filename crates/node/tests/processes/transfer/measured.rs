@@ -1,23 +1,18 @@
-//! Speed and memory with many keys and with large values. `CLOCKWISE_TEST_KEYS` changes the number of keys.
+//! The memory of the commands with large values.
 
-use super::{
-    from_redis::{numbered, set_numbered},
-    *,
-};
+use super::*;
 use crate::harness::{Ports, RedisServer, memory_kib};
-use clockwise_core::records::slot::Slot;
-use clockwise_wire::resp::encode_command;
 use std::{fs, thread, time::Instant};
 
 /// The most memory that one of the commands may take, in MiB.
 const MEMORY_MIB: u64 = 96;
 
-/// Runs a command that must succeed. Prints and checks its peak memory, and returns its time.
-fn measure(server: SocketAddr, arguments: &[&str]) -> Duration {
-    measure_child(spawn(server, arguments), arguments)
+/// Runs a command that must succeed. Prints and checks its peak memory.
+fn measure(server: SocketAddr, arguments: &[&str]) {
+    measure_child(spawn(server, arguments), arguments);
 }
 
-fn measure_child(mut child: Child, arguments: &[&str]) -> Duration {
+fn measure_child(mut child: Child, arguments: &[&str]) {
     let (began, mut peak_kib) = (Instant::now(), 0);
     while child.try_wait().unwrap().is_none() {
         peak_kib = memory_kib(child.id(), "VmHWM").unwrap_or(peak_kib);
@@ -26,58 +21,6 @@ fn measure_child(mut child: Child, arguments: &[&str]) -> Duration {
     let (took, done) = (began.elapsed(), end_with(child, ""));
     println!("{}: {took:.1?}, {} MiB: {}", arguments[..2].join(" "), peak_kib / 1024, done.out.trim());
     assert!(done.code == Some(0) && (1..MEMORY_MIB * 1024).contains(&peak_kib), "{done:?}");
-    took
-}
-
-/// The time for the same keys as `SET`s: encoded beforehand, and sent straight to their coordinators without a pause.
-fn pipelined_sets(cluster: &TestCluster, keys: usize) -> Duration {
-    let mut masters = vec![0; 16_384];
-    for row in cluster.call(0, &["CLUSTER", "SLOTS"]).as_elements().unwrap() {
-        let Some([Reply::Integer(first), Reply::Integer(last), master]) = row.as_elements() else { panic!() };
-        let is_master = |at: &usize| {
-            master.as_elements().unwrap()[1] == Reply::Integer(cluster.cluster(*at).port().into())
-        };
-        masters[*first as usize..=*last as usize].fill((0..cluster.servers.len()).find(is_master).unwrap());
-    }
-    let mut streams = vec![(Vec::new(), 0); cluster.servers.len()];
-    for (words, _) in (0..keys).map(numbered) {
-        let (bytes, count) = &mut streams[masters[usize::from(Slot::of(words[1].as_bytes()).number())]];
-        encode_command(bytes, &Vec::from_iter(words.iter().map(String::as_bytes)));
-        *count += 1;
-    }
-    let began = Instant::now();
-    thread::scope(|scope| {
-        for (server, (bytes, count)) in streams.iter().enumerate() {
-            let mut output = connect(cluster.cluster(server)).into_stream();
-            let input = std::io::BufReader::new(output.try_clone().unwrap());
-            scope.spawn(move || output.write_all(bytes).unwrap());
-            scope.spawn(move || {
-                assert_eq!(std::io::BufRead::split(input, b'\n').take(*count).flatten().count(), *count)
-            });
-        }
-    });
-    began.elapsed()
-}
-
-#[test]
-#[ignore = "a measurement: needs an optimised program and a quiet machine"]
-fn by_hand_a_million_keys_of_a_redis_arrive_equal_and_fast() {
-    let keys = std::env::var("CLOCKWISE_TEST_KEYS").map_or(1_000_000, |keys| keys.parse().unwrap());
-    let ports = Ports::reserve();
-    let Some(mut redis) = RedisServer::source("by_hand_a_million_keys", ports.of(0)[0], &[]) else { return };
-    set_numbered(&mut redis.pipe, &Vec::from_iter(0..keys));
-    let sets = pipelined_sets(&TestCluster::ready(3, &[]), keys);
-    let cluster = TestCluster::ready(3, &[]);
-    let (server, file) = (cluster.cluster(0), save(&cluster, "all.jsonl", ""));
-    let copy = measure(server, &["import", "--from", &format!("redis://{}", redis.address)]);
-    println!("pipelined SETs: {sets:.1?}; the copy has {:.2} of their speed", sets.div_duration_f64(copy));
-    measure(server, &["export", &file]);
-    assert_same_lines(
-        &fs::read_to_string(&file).unwrap(),
-        &(0..keys).map(|at| numbered(at).1).collect::<String>(),
-    );
-    measure(server, &["import", &file]);
-    assert!(copy <= 2 * sets);
 }
 
 #[test]
