@@ -37,6 +37,7 @@ mod state;
 pub mod system;
 mod telemetry;
 
+pub use clockwise_heap::ThreadCache;
 pub use clockwise_kernel::use_built_in_resolvers;
 pub use clockwise_settings as settings;
 pub use limits::{BACKUP_MS, DELAY_MS};

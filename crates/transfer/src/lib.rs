@@ -6,7 +6,7 @@
 //! | [`entry`] | a key with its values, and the order of keys |
 //! | [`cluster`], `slot_map`, `pipelines` | the servers to talk to, and the connections to them |
 //! | `namespaces` | finding and creating namespaces |
-//! | `paging` | the end of a paged listing |
+//! | `paging`, `jobs` | the end of a paged listing; work on other cores |
 //! | `retry`, `error` | which failures are retried, and shared errors |
 //! | [`reader`], [`writer`], `large` | reading and writing the entries of a cluster |
 //! | `later_siblings`, `evictions`, [`flush_watch`], `flush_records` | adding siblings to a key that was missing; noticing that the target evicts or is flushed |
@@ -31,6 +31,7 @@ pub mod flush_watch;
 pub mod follow;
 mod foreign;
 pub mod import_file;
+mod jobs;
 mod large;
 mod later_siblings;
 pub mod lines;

@@ -142,6 +142,15 @@ pub fn run() -> ExitCode {
 fn run_command(command: Command) -> out::CommandResult {
     let heaps = if matches!(command, Command::Start(_)) { arenas::limit()? } else { None };
     signals::end_process_1_on_stop()?;
+    let moves_keys = matches!(
+        command,
+        Command::Backup(_)
+            | Command::Backups(_)
+            | Command::Restore(_)
+            | Command::Export(_)
+            | Command::Import(_)
+    );
+    let _cache = moves_keys.then(clockwise::ThreadCache::start);
     match command {
         Command::Start(start) => start.run(heaps),
         Command::Init(init) => init.run(),

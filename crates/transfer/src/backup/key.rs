@@ -8,6 +8,7 @@ use std::{fs::File, io::Read, ops::RangeInclusive, path::Path};
 const SECRET_BYTES: RangeInclusive<usize> = 32..=4_096;
 
 /// Encrypts objects and authenticates manifests.
+#[derive(Clone)]
 pub struct BackupKey {
     secret: hkdf::Prk,
     /// The key of the file's text, which differs if the file was saved again as UTF-16. It only reads.

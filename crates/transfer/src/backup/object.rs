@@ -7,7 +7,7 @@ use super::{
 use crate::storage::Storage;
 use clockwise_admin::{hex::hex, random::os_random};
 use ring::{
-    aead::{Aad, Nonce},
+    aead::{Aad, MAX_TAG_LEN, Nonce},
     digest,
 };
 use serde::{Deserialize, Serialize};
@@ -50,35 +50,78 @@ pub(super) struct Objects<'a> {
 
 impl Objects<'_> {
     pub(super) fn write(&self, file: &str, content: &[u8], records: u64) -> Result<ObjectFacts> {
-        if content.len() > CONTENT_BYTES {
-            return Err(format!("{file} has {} bytes, more than a backup takes", content.len()).into());
-        }
-        let compressed = compress(content).filter(|compressed| compressed.len() < content.len());
-        let mut object = MAGIC.to_vec();
-        object.extend([if compressed.is_some() { ZSTD } else { UNCOMPRESSED }, u8::from(self.key.is_some())]);
-        object.extend((content.len() as u32).to_le_bytes());
-        let mut salt = [0; SALT_BYTES];
-        if self.key.is_some() {
-            os_random(&mut salt)?;
-            object.extend(salt);
-        }
-        let body_at = object.len();
-        object.extend_from_slice(compressed.as_deref().unwrap_or(content));
-        drop(compressed);
-        if let Some(key) = self.key {
-            let (head, body) = object.split_at_mut(body_at);
-            let key = key.for_object(&salt, &format!("{}/{file}", self.id));
-            let tag = key.seal_in_place_separate_tag(only_nonce(), Aad::from(&head[..HEADER_BYTES]), body);
-            object.extend_from_slice(tag.expect("an object is far below the limit of GCM").as_ref());
-        }
-        self.storage.put_new(self.id, file, &object)?;
-        Ok(ObjectFacts { bytes: object.len() as u64, records, sha256: sha256(&object) })
+        self.put(file, self.codec(file).seal(content, records)?)
     }
 
     pub(super) fn read(&self, file: &str, facts: &ObjectFacts) -> Result<Vec<u8>> {
-        let damaged = |why: &str| self.damaged(file, why);
+        self.codec(file).open(self.get(file, facts)?, facts)
+    }
+
+    pub(super) fn put(&self, file: &str, (object, facts): SealedObject) -> Result<ObjectFacts> {
+        self.storage.put_new(self.id, file, &object)?;
+        Ok(facts)
+    }
+
+    /// The stored bytes, which are not checked yet.
+    pub(super) fn get(&self, file: &str, facts: &ObjectFacts) -> Result<Vec<u8>> {
         let object = self.storage.get(self.id, file, facts.bytes.min(OBJECT_BYTES))?;
-        let mut object = object.ok_or_else(|| damaged("is missing"))?;
+        object.ok_or_else(|| self.damaged(file, "is missing"))
+    }
+
+    pub(super) fn codec(&self, file: &str) -> ObjectCodec {
+        ObjectCodec { key: self.key.cloned(), name: format!("{}/{file}", self.id), place: self.place(file) }
+    }
+
+    pub(super) fn place(&self, file: &str) -> String {
+        format!("{}/{}/{file}", self.storage, self.id)
+    }
+
+    pub(super) fn damaged(&self, file: &str, why: &str) -> BackupError {
+        BackupError::Damaged(format!("{} {why}", self.place(file)))
+    }
+}
+
+/// An object as it is stored.
+pub(super) type SealedObject = (Vec<u8>, ObjectFacts);
+
+/// Turns the content of one object into its stored bytes, and back. It needs no storage, so it can go to another thread.
+pub(super) struct ObjectCodec {
+    key: Option<BackupKey>,
+    /// Within the location. The object's key is derived from it.
+    name: String,
+    /// For messages.
+    place: String,
+}
+
+impl ObjectCodec {
+    pub(super) fn seal(&self, content: &[u8], records: u64) -> Result<SealedObject> {
+        if content.len() > CONTENT_BYTES {
+            return Err(format!("{} has {} bytes, more than a backup takes", self.name, content.len()).into());
+        }
+        let body_at = HEADER_BYTES + if self.key.is_some() { SALT_BYTES } else { 0 };
+        let mut object = vec![0; body_at + content.len() + MAX_TAG_LEN];
+        let body = &mut object[body_at..][..content.len()];
+        let compressed = compress(content, body).filter(|bytes| *bytes < content.len());
+        if compressed.is_none() {
+            body.copy_from_slice(content);
+        }
+        object.truncate(body_at + compressed.unwrap_or(content.len()));
+        let (head, body) = object.split_at_mut(body_at);
+        let (header, salt) = head.split_at_mut(HEADER_BYTES);
+        let flags = [if compressed.is_some() { ZSTD } else { UNCOMPRESSED }, u8::from(self.key.is_some())];
+        header.copy_from_slice(&[&MAGIC[..], &flags, &(content.len() as u32).to_le_bytes()].concat());
+        if let Some(key) = &self.key {
+            os_random(salt)?;
+            let key = key.for_object(salt, &self.name);
+            let tag = key.seal_in_place_separate_tag(only_nonce(), Aad::from(&*header), body);
+            object.extend_from_slice(tag.expect("an object is far below the limit of GCM").as_ref());
+        }
+        let facts = ObjectFacts { bytes: object.len() as u64, records, sha256: sha256(&object) };
+        Ok((object, facts))
+    }
+
+    pub(super) fn open(&self, mut object: Vec<u8>, facts: &ObjectFacts) -> Result<Vec<u8>> {
+        let damaged = |why: &str| BackupError::Damaged(format!("{} {why}", self.place));
         if sha256(&object) != facts.sha256 {
             return Err(damaged("is changed: its SHA-256 is not the one in the manifest"));
         }
@@ -89,28 +132,20 @@ impl Objects<'_> {
         if magic != *MAGIC || cipher != u8::from(self.key.is_some()) || length > CONTENT_BYTES {
             return Err(malformed());
         }
-        let body = match self.key {
+        let body = match &self.key {
             None => rest,
             Some(key) => {
                 let (salt, sealed) = rest.split_at_mut_checked(SALT_BYTES).ok_or_else(malformed)?;
-                let key = key.for_object(salt, &format!("{}/{file}", self.id));
+                let key = key.for_object(salt, &self.name);
                 key.open_in_place(only_nonce(), Aad::from(*header), sealed).map_err(|_| malformed())?
             }
         };
         let content = match codec {
             UNCOMPRESSED => Some(body.to_vec()),
             ZSTD => decompress(body, length)?,
-            _ => return Err(BackupError::TooNew(self.place(file))),
+            _ => return Err(BackupError::TooNew(self.place.clone())),
         };
         content.filter(|content| content.len() == length).ok_or_else(malformed)
-    }
-
-    pub(super) fn place(&self, file: &str) -> String {
-        format!("{}/{}/{file}", self.storage, self.id)
-    }
-
-    pub(super) fn damaged(&self, file: &str, why: &str) -> BackupError {
-        BackupError::Damaged(format!("{} {why}", self.place(file)))
     }
 }
 
@@ -123,13 +158,11 @@ pub(super) fn sha256(bytes: &[u8]) -> String {
     hex(digest::digest(&digest::SHA256, bytes).as_ref())
 }
 
+/// Returns the length. `None`: the result does not fit.
 #[cfg(feature = "zstd")]
-fn compress(content: &[u8]) -> Option<Vec<u8>> {
+fn compress(content: &[u8], out: &mut [u8]) -> Option<usize> {
     const LEVEL: i32 = 1;
-    let mut out = vec![0; zstd_safe::compress_bound(content.len())];
-    let length = zstd_safe::compress(&mut out[..], content, LEVEL).ok()?;
-    out.truncate(length);
-    Some(out)
+    zstd_safe::compress(out, content, LEVEL).ok()
 }
 
 #[cfg(feature = "zstd")]
@@ -139,7 +172,7 @@ fn decompress(body: &[u8], length: usize) -> Result<Option<Vec<u8>>> {
 }
 
 #[cfg(not(feature = "zstd"))]
-fn compress(_: &[u8]) -> Option<Vec<u8>> {
+fn compress(_: &[u8], _: &mut [u8]) -> Option<usize> {
     None
 }
 

@@ -1,13 +1,13 @@
-//! Records in the order of their keys, cut into objects; and the merge of the streams of a chain. A stream holds one object
-//! in memory.
+//! Records in the order of their keys, cut into objects; and the merge of the streams of a chain. A stream holds a few
+//! objects in memory, which other cores compress or decompress.
 
 use super::{
     error::{BackupError, Result},
     manifest::{MANIFEST, Manifest},
-    object::{CONTENT_BYTES, Location, ObjectFacts, Objects},
+    object::{CONTENT_BYTES, Location, ObjectFacts, Objects, SealedObject},
     record::{self, BadRecord, Content},
 };
-use crate::{Key, parts::PartJoiner};
+use crate::{Key, jobs::OrderedJobs, parts::PartJoiner};
 use bytes::Bytes;
 
 /// An object has at most this many bytes of records, or one larger record.
@@ -41,12 +41,16 @@ pub(super) struct StreamWriter<'a> {
     part: Part,
     buffer: Vec<u8>,
     records: u64,
+    sealing: OrderedJobs<Result<SealedObject>>,
+    /// The objects that are written or being sealed.
+    begun: usize,
     written: Vec<ObjectFacts>,
 }
 
 impl<'a> StreamWriter<'a> {
     pub(super) fn new(objects: Objects<'a>, part: Part) -> StreamWriter<'a> {
-        StreamWriter { objects, part, buffer: Vec::new(), records: 0, written: Vec::new() }
+        let (buffer, sealing, written) = (Vec::new(), OrderedJobs::new(), Vec::new());
+        StreamWriter { objects, part, buffer, records: 0, sealing, begun: 0, written }
     }
 
     pub(super) fn push(&mut self, key: &Key, content: &Content) -> Result<()> {
@@ -64,27 +68,44 @@ impl<'a> StreamWriter<'a> {
         self.records += 1;
         // A large record must not stay in memory while the next one is read.
         if bytes > TARGET_BYTES {
-            self.store(bytes)?;
-            self.buffer.shrink_to(TARGET_BYTES);
+            self.store_all()?;
         }
         Ok(())
     }
 
+    /// Begins to seal the first bytes of the buffer.
     fn store(&mut self, bytes: usize) -> Result<()> {
-        if bytes > 0 {
-            let file = self.part.file(self.written.len());
-            self.written.push(self.objects.write(
-                &file,
-                &self.buffer[..bytes],
-                std::mem::take(&mut self.records),
-            )?);
-            self.buffer.drain(..bytes);
+        if bytes == 0 {
+            return Ok(());
+        }
+        while let Some(sealed) = self.sealing.make_room() {
+            self.put(sealed?)?;
+        }
+        let has_rest = bytes < self.buffer.len();
+        let mut rest = Vec::with_capacity(if has_rest { TARGET_BYTES + TARGET_BYTES / 8 } else { 0 });
+        rest.extend_from_slice(self.buffer.drain(bytes..).as_slice());
+        let (content, records) =
+            (std::mem::replace(&mut self.buffer, rest), std::mem::take(&mut self.records));
+        let codec = self.objects.codec(&self.part.file(self.begun));
+        self.begun += 1;
+        Ok(self.sealing.start(move || codec.seal(&content, records))?)
+    }
+
+    fn put(&mut self, sealed: SealedObject) -> Result<()> {
+        self.written.push(self.objects.put(&self.part.file(self.written.len()), sealed)?);
+        Ok(())
+    }
+
+    fn store_all(&mut self) -> Result<()> {
+        self.store(self.buffer.len())?;
+        while let Some(sealed) = self.sealing.finish_oldest() {
+            self.put(sealed?)?;
         }
         Ok(())
     }
 
     pub(super) fn finish(mut self) -> Result<Vec<ObjectFacts>> {
-        self.store(self.buffer.len())?;
+        self.store_all()?;
         Ok(self.written)
     }
 }
@@ -139,6 +160,8 @@ struct Cursor<'a> {
     objects: Objects<'a>,
     part: Part,
     unread: std::iter::Enumerate<std::slice::Iter<'a, ObjectFacts>>,
+    /// The object after the current one: its number, the number of its records, and its content.
+    opening: OrderedJobs<Result<(usize, u64, Vec<u8>)>>,
     current: Option<ObjectRecords<'a>>,
     head: Option<(Key, Content)>,
 }
@@ -175,9 +198,18 @@ impl Cursor<'_> {
                 return if is_in_order { Ok(self.head.replace(next)) } else { Err(current.malformed()) };
             }
             self.current = None;
-            let Some((number, facts)) = self.unread.next() else { return Ok(self.head.take()) };
-            self.current = Some(ObjectRecords::read(self.objects, self.part, number, facts)?);
+            let Some(opened) = self.opening.finish_oldest() else { return Ok(self.head.take()) };
+            let ((number, left, content), objects, part) = (opened?, self.objects, self.part);
+            self.current = Some(ObjectRecords { objects, part, number, content: content.into(), left });
+            self.open_next()?;
         }
+    }
+
+    fn open_next(&mut self) -> Result<()> {
+        let Some((number, facts)) = self.unread.next() else { return Ok(()) };
+        let (file, facts) = (self.part.file(number), facts.clone());
+        let (codec, object) = (self.objects.codec(&file), self.objects.get(&file, &facts));
+        Ok(self.opening.start(move || Ok((number, facts.records, codec.open(object?, &facts)?)))?)
     }
 }
 
@@ -188,7 +220,9 @@ impl<'a> Merge<'a> {
     pub(super) fn new(location: &'a Location, chain: &'a [Manifest], part: Part) -> Result<Merge<'a>> {
         let cursor = |manifest: &'a Manifest| {
             let (objects, unread) = (manifest.objects(location), part.of(manifest).iter().enumerate());
-            let mut cursor = Cursor { objects, part, unread, current: None, head: None };
+            let mut cursor =
+                Cursor { objects, part, unread, opening: OrderedJobs::new(), current: None, head: None };
+            cursor.open_next()?;
             cursor.advance().map(|_| cursor)
         };
         chain.iter().map(cursor).collect::<Result<_>>().map(Merge)

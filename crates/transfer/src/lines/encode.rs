@@ -16,6 +16,9 @@ use std::io::{self, Write};
 
 /// Writes the lines of an entry, with their line feeds.
 pub fn write_entry(out: &mut impl Write, entry: &Entry) -> io::Result<()> {
+    if entry.siblings.iter().all(|it| !it.value.is_collection()) {
+        return write_line(out, entry, None);
+    }
     let mut entry = entry.clone();
     if let Some(Value::Spooled(set)) =
         first_collection(&mut entry.siblings).filter(|it| it.kind() == ValueType::Set)
@@ -65,7 +68,7 @@ fn write_line(out: &mut impl Write, entry: &Entry, number: Option<PartNumber>) -
 }
 
 fn write_sibling(out: &mut impl Write, sibling: &Sibling) -> io::Result<()> {
-    write!(out, "\"type\":\"{}\",", sibling.value.type_name())?;
+    write_texts(out, &["\"type\":\"", sibling.value.type_name(), "\","])?;
     match &sibling.value {
         Value::String(bytes) => write_bytes(out, "value", bytes)?,
         collection => write_collection(out, collection)?,
@@ -117,14 +120,22 @@ fn write_item(out: &mut impl Write, kind: ValueType, item: Item<'_>, as_text: bo
 /// Writes `"name":"text"`, or `"name_base64":"…"` for other bytes.
 pub(crate) fn write_bytes(out: &mut impl Write, name: &str, bytes: &[u8]) -> io::Result<()> {
     let as_text = is_text(bytes);
-    write!(out, "\"{name}{}\":", if as_text { "" } else { "_base64" })?;
+    write_texts(out, &["\"", name, if as_text { "\":" } else { "_base64\":" }])?;
     write_string(out, bytes, as_text)
 }
 
 /// Writes a JSON string: the text itself, or base64.
 fn write_string(out: &mut impl Write, bytes: &[u8], as_text: bool) -> io::Result<()> {
+    // Without an early end, the compiler tests many bytes at a time.
+    let needs_escapes = || bytes.iter().fold(false, |found, it| found | matches!(it, ..b' ' | b'"' | b'\\'));
     match as_text {
+        true if !needs_escapes() => [b"\"", bytes, b"\""].into_iter().try_for_each(|it| out.write_all(it)),
         true => Ok(serde_json::to_writer(out, std::str::from_utf8(bytes).map_err(io::Error::other)?)?),
         false => write!(out, "\"{}\"", STANDARD.encode(bytes)),
     }
+}
+
+/// Like `write!`, which takes several times as long.
+fn write_texts(out: &mut impl Write, texts: &[&str]) -> io::Result<()> {
+    texts.iter().try_for_each(|text| out.write_all(text.as_bytes()))
 }

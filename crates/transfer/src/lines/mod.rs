@@ -6,6 +6,7 @@
 mod collection;
 mod decode;
 mod encode;
+mod export;
 mod long;
 mod output;
 mod split;
@@ -17,6 +18,7 @@ mod tests;
 
 pub(crate) use encode::write_bytes;
 pub use encode::write_entry;
+pub use export::write_all;
 pub use output::LineOutput;
 
 use crate::{Entry, Result, Sibling, Value, entry::Database, err, parts::PartJoiner};

@@ -8,7 +8,7 @@ use super::{
     listing::Listing,
     moment::take_together,
     relay::SnapshotSession,
-    window::{WindowEnd, WindowReader, lost},
+    window::{ListedShare, WindowEnd, WindowReader, lost},
 };
 use crate::{
     Cluster, Key, ReplyError, Result,
@@ -82,6 +82,7 @@ pub(super) struct CellScan {
     committed: Option<Arc<Committed>>,
     /// The reason for the warning that a separate snapshot deserves. `None`: no warning is due.
     why_separate: Option<String>,
+    share: ListedShare,
     by_key: Option<KeyByKey>,
     ready: VecDeque<ReadEntry>,
     wait_ms: u64,
@@ -111,6 +112,7 @@ impl CellScan {
             joint: BTreeMap::new(),
             committed: None,
             why_separate: None,
+            share: ListedShare::default(),
             by_key,
             ready,
             wait_ms,
@@ -221,8 +223,9 @@ impl CellScan {
         let pattern = self.options.pattern.clone().map(Pattern::new);
         let is_wanted =
             |key: &Key| self.wanted.has(key) && pattern.as_ref().is_none_or(|it| it.matches(key.name()));
-        let window =
-            snapshot.next_window(is_wanted, baseline).map_err(|error| Setback::at(&server, error))?;
+        let window = snapshot
+            .next_window(is_wanted, &mut self.share, baseline)
+            .map_err(|error| Setback::at(&server, error))?;
         if let Some(slot) = torn_slot {
             self.options.progress.note_failure();
             self.options.progress.warn_of_gap(format!(

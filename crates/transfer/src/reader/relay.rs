@@ -12,7 +12,7 @@ use clockwise_core::{
     records::slot::Slot,
     requests::snapshot::{SnapshotQuery, SnapshotQuestion, SnapshotRelay, SnapshotSources},
 };
-use clockwise_wire::resp::Reply;
+use clockwise_wire::resp::{Reply, encode_command};
 use std::{
     sync::mpsc::{self, RecvTimeoutError},
     thread,
@@ -20,12 +20,18 @@ use std::{
 };
 
 const KEEP: Duration = Duration::from_millis(SNAPSHOT_IDLE_MS / 10);
+/// Most questions that are sent before their answers are needed. Each takes a connection, and one of a member's few jobs.
+const EXPECTED: usize = 3;
 
 /// One snapshot. It ends when this is dropped.
 pub(super) struct SnapshotSession {
     link: SnapshotLink,
     /// `None` after it has given up.
     retry: Option<Retry>,
+    /// The questions that were sent early, each with the connection of its answer.
+    expected: Vec<(SnapshotQuestion, Client)>,
+    /// Connections for further ones.
+    idle: Vec<Client>,
     /// Dropping it ends the thread that keeps the snapshot.
     _keeper: mpsc::Sender<()>,
 }
@@ -39,14 +45,26 @@ struct SnapshotLink {
 
 impl SnapshotLink {
     fn call(&mut self, question: SnapshotQuestion) -> Result<Bytes, Setback> {
-        let mut client = self.client.take().map_or_else(|| self.cluster.client(), Ok)?;
+        let client = self.client.take();
+        let client = self.send(client, question)?;
+        self.receive(client)
+    }
+
+    /// Without a connection, a new one is made.
+    fn send(&self, client: Option<Client>, question: SnapshotQuestion) -> Result<Client, Setback> {
+        let mut client = client.map_or_else(|| self.cluster.client(), Ok)?;
         if question == SnapshotQuestion::Keep {
             // A server that hangs must leave time to ask another one.
             client.set_patience(KEEP)?;
         }
-        match client
-            .call(&[b"CW.SNAPSHOT", &SnapshotQuery { cell: self.cell, id: self.id, question }.encode()])
-        {
+        let (query, mut command) = (SnapshotQuery { cell: self.cell, id: self.id, question }, Vec::new());
+        encode_command(&mut command, &[b"CW.SNAPSHOT", &query.encode()]);
+        client.send(&command).map_err(|error| Setback::at(client.address(), error))?;
+        Ok(client)
+    }
+
+    fn receive(&mut self, mut client: Client) -> Result<Bytes, Setback> {
+        match client.receive() {
             Ok(Reply::Bulk(answer)) => {
                 self.client = Some(client);
                 Ok(answer)
@@ -100,7 +118,8 @@ impl SnapshotSession {
         let client = cluster.client()?;
         let address = client.address().to_owned();
         let (link, mut second, (keeper, ended)) = (link(Some(client)), link(None), mpsc::channel());
-        let session = SnapshotSession { link, retry: Some(Retry::new(cluster, progress)), _keeper: keeper };
+        let (retry, expected, idle) = (Some(Retry::new(cluster, progress)), Vec::new(), Vec::new());
+        let session = SnapshotSession { link, retry, expected, idle, _keeper: keeper };
         // The reader may pause for long, and asks no more owners than a majority.
         let keep = move || {
             while ended.recv_timeout(KEEP) == Err(RecvTimeoutError::Timeout) {
@@ -119,7 +138,18 @@ impl SnapshotRelay for SnapshotSession {
     fn ask(&mut self, question: SnapshotQuestion) -> Bytes {
         let mut is_confirmed = false;
         while let Some(retry) = &mut self.retry {
-            match self.link.call(question.clone()) {
+            let answer = match self.expected.iter().position(|(sent, _)| *sent == question) {
+                Some(at) => {
+                    self.idle.extend(self.link.client.take());
+                    self.link.receive(self.expected.swap_remove(at).1)
+                }
+                None => self.link.call(question.clone()),
+            };
+            // The other connections probably lead to the same server.
+            if !answer.as_ref().is_ok_and(|it| !it.is_empty()) {
+                (self.expected, self.idle) = Default::default();
+            }
+            match answer {
                 // The fault may be with the server in between, so another one is asked before the member counts as failed.
                 Ok(answer) if answer.is_empty() && !std::mem::replace(&mut is_confirmed, true) => {
                     if let Some(client) = self.link.client.take() {
@@ -135,6 +165,19 @@ impl SnapshotRelay for SnapshotSession {
             }
         }
         Bytes::new()
+    }
+
+    fn expect(&mut self, question: SnapshotQuestion) {
+        // A failure shows when the question is asked.
+        if self.expected.len() < EXPECTED
+            && let Ok(client) = self.link.send(self.idle.pop(), question.clone())
+        {
+            self.expected.push((question, client));
+        }
+    }
+
+    fn forget_expected(&mut self) {
+        self.expected.clear();
     }
 }
 

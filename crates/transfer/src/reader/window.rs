@@ -66,7 +66,11 @@ pub(super) struct WindowReader {
     /// `None`: the cells have had no common moment.
     committed: Option<Arc<Committed>>,
     listed: Vec<ListedKey>,
-    /// The bytes of the values that were listed since the last window, and of those among them that are returned.
+}
+
+/// The bytes of the values that were listed since the last window, and of those among them that are returned.
+#[derive(Default)]
+pub(super) struct ListedShare {
     listed_bytes: usize,
     needed_bytes: usize,
 }
@@ -77,20 +81,23 @@ impl WindowReader {
         options: ReadOptions,
         committed: Option<Arc<Committed>>,
     ) -> WindowReader {
-        WindowReader { snapshot, options, committed, listed: Vec::new(), listed_bytes: 0, needed_bytes: 0 }
+        WindowReader { snapshot, options, committed, listed: Vec::new() }
     }
 
     pub(super) fn next_window(
         &mut self,
         is_wanted: impl Fn(&Key) -> bool,
+        share: &mut ListedShare,
         baseline: &mut dyn Baseline,
     ) -> Result<EntryWindow> {
-        let (listed_bytes, needed_bytes) = (take(&mut self.listed_bytes), take(&mut self.needed_bytes));
+        let ListedShare { listed_bytes, needed_bytes } = take(share);
         self.snapshot.list_values(needed_bytes * NEEDED_PART > listed_bytes);
-        let (count, end) = self.list(is_wanted, baseline)?;
-        let mut keys: Vec<ListedKey> = self.listed.drain(..count).collect();
+        let (count, end) = self.list(is_wanted, share, baseline)?;
+        let later = self.listed.split_off(count);
+        let mut keys = std::mem::replace(&mut self.listed, later);
+        self.listed.reserve(count);
         self.fetch_values(&mut keys, baseline)?;
-        let (mut entries, bytes) = (Vec::new(), keys.iter().map(|it| it.bytes as u64).sum());
+        let (mut entries, bytes) = (Vec::with_capacity(count), keys.iter().map(|it| it.bytes as u64).sum());
         for ListedKey { key, listed, digest, is_known, .. } in keys {
             let slot = Slot::new(key.slot()).expect("a key has a slot");
             let versions =
@@ -118,11 +125,12 @@ impl WindowReader {
     fn list(
         &mut self,
         is_wanted: impl Fn(&Key) -> bool,
+        share: &mut ListedShare,
         baseline: &mut dyn Baseline,
     ) -> Result<(usize, WindowEnd)> {
         let weight =
             |it: &ListedKey| KEY_OVERHEAD_BYTES + if it.is_known { it.key.name().len() } else { it.bytes };
-        let mut held_bytes: usize = self.listed.iter().map(weight).sum();
+        let (mut held_bytes, mut passed_bytes) = (self.listed.iter().map(weight).sum::<usize>(), 0);
         while let Some((position, mut listed)) = self.snapshot.next_key().map_err(lost)? {
             let (key, mut digest) = (Key::new(position.database, position.name), None);
             if is_wanted(&key) {
@@ -135,15 +143,20 @@ impl WindowReader {
             let sent: usize =
                 listed.record.versions.iter().filter_map(|it| Some(it.entry()?.bytes.len())).sum();
             self.options.pace.take(key.name().len() + sent + if is_needed { 0 } else { omitted });
-            self.listed_bytes += sent + omitted;
-            self.needed_bytes += if is_needed { sent + omitted } else { 0 };
+            passed_bytes += KEY_OVERHEAD_BYTES + key.name().len() + sent;
+            share.listed_bytes += sent + omitted;
+            share.needed_bytes += if is_needed { sent + omitted } else { 0 };
             baseline.keep_alive();
             let Some(digest) = digest else { continue };
             let values = listed.record.versions.iter().filter_map(Version::entry);
             let values =
                 values.map(|value| Root::of(&value).map_or(value.bytes.len(), |root| root.whole_bytes()));
             let bytes = key.name().len() + listed.omitted_bytes as usize + values.sum::<usize>();
-            let next = detached(ListedKey { is_known, key, listed, digest, bytes });
+            let mut next = ListedKey { is_known, key, listed, digest, bytes };
+            // Retry tokens may take any share of an answer.
+            if passed_bytes > 2 * WINDOW_BYTES || next.listed.record.retries.is_some() {
+                next = detached(next);
+            }
             let (rank, is_full) = (next.key.rank(), held_bytes >= WINDOW_BYTES);
             held_bytes += weight(&next);
             self.listed.push(next);
@@ -244,7 +257,7 @@ impl WindowReader {
     }
 }
 
-/// Copies name and values, so that one wanted key does not keep a whole answer in memory.
+/// Copies name and values, so that a few wanted keys do not keep many answers in memory.
 fn detached(mut key: ListedKey) -> ListedKey {
     key.key = Key::new(key.key.database(), Bytes::copy_from_slice(key.key.name()));
     key.listed.record.drop_retry_tokens();

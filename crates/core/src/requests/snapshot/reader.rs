@@ -26,6 +26,12 @@ use core::ops::Bound;
 pub trait SnapshotRelay {
     /// Waits for the answer. It is empty if the member has refused or failed.
     fn ask(&mut self, question: SnapshotQuestion) -> Bytes;
+
+    /// This question will follow, so the member may read meanwhile. No result depends on that.
+    fn expect(&mut self, _question: SnapshotQuestion) {}
+
+    /// The expected questions will not follow after all.
+    fn forget_expected(&mut self) {}
 }
 
 /// Too few owners of this slot have the snapshot.
@@ -46,6 +52,9 @@ impl JoinedRecord {
         // A version that both have keeps the value of the first.
         if self.record.is_empty() || other.omitted_bytes < self.omitted_bytes {
             core::mem::swap(self, &mut other);
+        }
+        if other.record.is_empty() {
+            return;
         }
         if other.record.versions.iter().any(|version| !self.record.seen.contains(version.dot)) {
             self.omitted_bytes = self.omitted_bytes.saturating_add(other.omitted_bytes);
@@ -85,7 +94,20 @@ struct MemberListing {
     part: RecordPart,
     /// Empty after the last page.
     slots: Vec<Slot>,
-    records: VecDeque<(Position, JoinedRecord)>,
+    /// Each with its omitted bytes, and encoded.
+    records: VecDeque<(Position, (u64, Bytes))>,
+}
+
+impl MemberListing {
+    /// The question for the page after a position.
+    fn question(&self, after: Option<&Position>) -> SnapshotQuestion {
+        let question = match self.part {
+            RecordPart::Head => SnapshotQuestion::List,
+            RecordPart::Whole => SnapshotQuestion::ListValues,
+        };
+        let slots = self.slots.iter().copied().filter(|slot| after.is_none_or(|it| *slot >= it.slot));
+        question(self.member, slots.collect(), after.cloned())
+    }
 }
 
 /// Reads slots of one cell.
@@ -159,25 +181,36 @@ impl<R: SnapshotRelay> SnapshotReader<R> {
 
     /// The next key of a client. It may be deleted or have expired.
     pub fn next_key(&mut self) -> Result<Option<(Position, JoinedRecord)>, NoMajority> {
-        self.with_failover(Self::fill_listings)?;
-        let later = (self.after.as_ref().map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
-        let adopted = self.adopted_keys.range::<Position, _>(later).next();
-        let heads = self.listings.iter().filter_map(|listing| Some(&listing.records.front()?.0));
-        let Some(first) = heads.chain(adopted).min().cloned() else { return Ok(None) };
-        let mut joined = JoinedRecord::default();
-        for listing in &mut self.listings {
-            if listing.records.front().is_some_and(|(position, _)| *position == first) {
-                listing.records.pop_front().into_iter().for_each(|(_, record)| joined.join(record));
-            }
-        }
-        if let Some(writes) = adopted.filter(|it| **it == first).and_then(|it| self.adopted.get(&it.key())) {
-            writes.iter().for_each(|write| joined.record.join_write(write));
-        }
+        let Some((first, mut joined)) = self.with_failover(Self::join_next)? else { return Ok(None) };
         self.after = Some(first.clone());
         if first.database.namespace().is_some()
             && self.marker(first.slot)?.is_some_and(|it| it.deletes(&first.key(), &joined.record))
         {
             joined = JoinedRecord::default();
+        }
+        Ok(Some((first, joined)))
+    }
+
+    fn join_next(&mut self) -> Result<Option<(Position, JoinedRecord)>, Interruption> {
+        self.fill_listings()?;
+        let later = (self.after.as_ref().map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
+        let adopted = self.adopted_keys.range::<Position, _>(later).next();
+        let heads = self.listings.iter().filter_map(|listing| Some(&listing.records.front()?.0));
+        let Some(first) = heads.chain(adopted).min().cloned() else { return Ok(None) };
+        let (mut joined, mut last) = (JoinedRecord::default(), None);
+        for MemberListing { member, records, .. } in &mut self.listings {
+            // Most owners have the same bytes, which need no second decoding.
+            if let Some((_, listed)) = records.pop_front_if(|(position, _)| *position == first)
+                && last.as_ref() != Some(&listed)
+            {
+                let record =
+                    Record::decode(listed.1.clone()).map_err(|_| Interruption::MemberFailed(*member))?;
+                joined.join(JoinedRecord { record, omitted_bytes: listed.0 });
+                last = Some(listed);
+            }
+        }
+        if let Some(writes) = adopted.filter(|it| **it == first).and_then(|it| self.adopted.get(&it.key())) {
+            writes.iter().for_each(|write| joined.record.join_write(write));
         }
         Ok(Some((first, joined)))
     }
@@ -365,8 +398,9 @@ impl<R: SnapshotRelay> SnapshotReader<R> {
 
     /// Gives each listing a next record, unless it has ended.
     fn fill_listings(&mut self) -> Result<(), Interruption> {
-        let first = self.after.as_ref().map_or(Slot::FIRST, |after| after.slot);
         if self.listings.is_empty() {
+            self.relay.forget_expected();
+            let first = self.after.as_ref().map_or(Slot::FIRST, |after| after.slot);
             let mut assigned: BTreeMap<_, Vec<Slot>> = BTreeMap::new();
             for &slot in self.slots.iter().filter(|slot| **slot >= first) {
                 let parts = core::iter::once(self.first_lists).chain(core::iter::repeat(RecordPart::Head));
@@ -380,22 +414,17 @@ impl<R: SnapshotRelay> SnapshotReader<R> {
         }
         while let Some(at) = self.listings.iter().position(|it| it.records.is_empty() && !it.slots.is_empty())
         {
-            let (MemberListing { member, part, .. }, mut records) = (&self.listings[at], VecDeque::new());
-            let (member, part) = (*member, *part);
-            let mut slots = core::mem::take(&mut self.listings[at].slots);
-            slots.retain(|slot| *slot >= first);
-            let question = match part {
-                RecordPart::Head => SnapshotQuestion::List,
-                RecordPart::Whole => SnapshotQuestion::ListValues,
-            };
-            let question = question(member, slots.clone(), self.after.clone());
+            let (question, mut records) = (self.listings[at].question(self.after.as_ref()), VecDeque::new());
             let has_more = self.rows(question, |key, omitted_bytes, record| {
-                let record = JoinedRecord { record: Record::decode(record)?, omitted_bytes };
-                records.push_back((Position::of(&key).ok_or(Malformed)?, record));
+                records.push_back((Position::of(&key).ok_or(Malformed)?, (omitted_bytes, record)));
                 Ok(())
             })?;
-            self.listings[at] =
-                MemberListing { member, part, slots: if has_more { slots } else { Vec::new() }, records };
+            let listing = &mut self.listings[at];
+            match records.back().filter(|_| has_more) {
+                Some((last, _)) => self.relay.expect(listing.question(Some(last))),
+                None => listing.slots.clear(),
+            }
+            listing.records = records;
         }
         Ok(())
     }

@@ -18,7 +18,7 @@ use clockwise_admin::amounts::{size, span};
 use clockwise_core::records::key::Database;
 use clockwise_transfer::{
     Cluster, Progress, Reader,
-    lines::{LineOutput, write_entry},
+    lines::{LineOutput, write_all},
     reader::ReadOptions,
 };
 use serde_json::{Value, json};
@@ -26,7 +26,7 @@ use std::{
     error::Error,
     ffi::OsString,
     fs::{self, File, OpenOptions},
-    io::{self, IsTerminal, Write},
+    io::{self, IsTerminal},
     os::{
         fd::AsFd,
         unix::{ffi::OsStringExt, fs::OpenOptionsExt},
@@ -98,7 +98,7 @@ impl Export {
             Some(file) => {
                 to_file(&reader, file).map_err(|error| named(error, &file.display().to_string()))?
             }
-            None => match write_all(&reader, &io::stdout().as_fd().try_clone_to_owned()?.into()) {
+            None => match to_stream(&reader, io::stdout().as_fd().try_clone_to_owned()?.into()) {
                 Err(error) if is_broken_pipe(&*error) => {
                     progress.warn("the reader has closed the pipe, so not all keys were exported".to_owned());
                     return Ok(ExitCode::from(INCOMPLETE));
@@ -159,16 +159,8 @@ fn named(error: Box<dyn Error>, output: &str) -> Box<dyn Error> {
     if error.is::<io::Error>() { format!("{output}: {error}").into() } else { error }
 }
 
-fn write_all(reader: &Reader, output: &File) -> CommandResult<Exported> {
-    let (mut output, mut keys, mut bytes) = (LineOutput::new(output), 0, 0);
-    for read in reader.entries() {
-        let (entry, _) = read?;
-        write_entry(&mut output, &entry)?;
-        keys += 1;
-        bytes += entry.bytes() as u64;
-    }
-    output.flush()?;
-    Ok((keys, bytes))
+fn to_stream(reader: &Reader, output: File) -> CommandResult<Exported> {
+    write_all(reader.entries(), &mut LineOutput::new(output))
 }
 
 /// Whether a path is a device, a named pipe or an open descriptor. These must not be replaced, and may be standard output.
@@ -180,7 +172,7 @@ fn is_stream(path: &Path) -> bool {
 /// Writes `FILE.partial` and renames it, so that a failed export neither looks complete nor destroys an earlier one.
 fn to_file(reader: &Reader, path: &Path) -> CommandResult<Exported> {
     if is_stream(path) {
-        return write_all(reader, &OpenOptions::new().append(true).open(path)?);
+        return to_stream(reader, OpenOptions::new().append(true).open(path)?);
     }
     let path = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
     let mut partial = path.clone().into_os_string();
@@ -193,7 +185,7 @@ fn to_file(reader: &Reader, path: &Path) -> CommandResult<Exported> {
     let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&partial)?;
     // Not every file system has locks.
     let _ = file.try_lock();
-    let written = write_all(reader, &file).and_then(|exported| {
+    let written = write_all(reader.entries(), &mut &file).and_then(|exported| {
         file.sync_all()?;
         fs::rename(&partial, &path)?;
         // The new name must outlast a power loss too. Not every folder can be opened and synced.
