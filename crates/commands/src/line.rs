@@ -7,7 +7,7 @@ use crate::{
 use alloc::{format, string::String, string::ToString, vec::Vec};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use clockwise_core::records::{key::Database, version::Kind};
-use serde_json::json;
+use serde::{Deserialize, Serialize};
 
 /// The version of the format.
 pub const VERSION: u8 = 1;
@@ -60,7 +60,13 @@ impl Coding {
     }
 
     fn put_string(self, out: &mut Vec<u8>, bytes: &[u8]) {
-        put_json(out, &self.string(bytes));
+        // Without an early end, the compiler tests many bytes at a time.
+        let needs_escapes =
+            || bytes.iter().fold(false, |found, it| found | matches!(it, ..b' ' | b'"' | b'\\'));
+        match self.is_text && !needs_escapes() {
+            true => [b"\"", bytes, b"\""].into_iter().for_each(|it| out.extend_from_slice(it)),
+            false => put_json(out, &self.string(bytes)),
+        }
     }
 }
 
@@ -148,13 +154,11 @@ impl ItemWriter {
     pub fn end(self, out: &mut Vec<u8>, state: Option<&StreamState>) {
         out.push(if self.kind == ValueType::Hash { b'}' } else { b']' });
         let Some(StreamState { head, groups }) = state else { return };
-        let groups = Vec::from_iter(groups.iter().map(|(name, group)| group_json(name, group, self.coding)));
-        let (last_id, max_deleted_id) = (head.last_id.to_string(), head.max_deleted_id.to_string());
+        let groups = groups.iter().map(|(name, group)| GroupFields::of(name, group, self.coding)).collect();
+        let (last_id, max_deleted_id) =
+            (Some(head.last_id.to_string()), Some(head.max_deleted_id.to_string()));
         out.extend(b",\"stream\":");
-        put_json(
-            out,
-            &json!({"last_id": last_id, "max_deleted_id": max_deleted_id, "entries_added": head.entries_added, "groups": groups}),
-        );
+        put_json(out, &StreamFields { last_id, max_deleted_id, entries_added: head.entries_added, groups });
     }
 }
 
@@ -182,18 +186,69 @@ fn put_item(out: &mut Vec<u8>, kind: ValueType, item: Item<'_>, coding: Coding) 
     }
 }
 
-fn group_json(name: &[u8], group: &GroupState, coding: Coding) -> serde_json::Value {
-    let consumers = group.consumers.iter().map(
-        |(name, it)| json!({"name": coding.string(name), "seen_ms": it.seen_ms, "active_ms": it.active_ms}),
-    );
-    let pending = group.pending.iter().map(|(id, it)| {
-        json!({"id": id.to_string(), "consumer": coding.string(&it.consumer), "delivered_ms": it.delivered_ms, "deliveries": it.deliveries})
-    });
-    json!({
-        "name": coding.string(name),
-        "last_id": group.position.last_id.to_string(),
-        "entries_read": group.position.entries_read,
-        "consumers": Vec::from_iter(consumers),
-        "pending": Vec::from_iter(pending),
-    })
+/// The field `stream`.
+#[allow(missing_docs, reason = "the format describes the fields")]
+#[derive(Debug, Serialize, Deserialize, Default, PartialEq)]
+#[serde(deny_unknown_fields, default)]
+pub struct StreamFields {
+    pub last_id: Option<String>,
+    pub max_deleted_id: Option<String>,
+    pub entries_added: u64,
+    pub groups: Vec<GroupFields>,
+}
+
+#[allow(missing_docs, reason = "the format describes the fields")]
+#[derive(Debug, Serialize, Deserialize, PartialEq)]
+#[serde(deny_unknown_fields)]
+pub struct GroupFields {
+    pub name: String,
+    pub last_id: String,
+    pub entries_read: Option<u64>,
+    #[serde(default)]
+    pub consumers: Vec<ConsumerFields>,
+    #[serde(default)]
+    pub pending: Vec<PendingFields>,
+}
+
+#[allow(missing_docs, reason = "the format describes the fields")]
+#[derive(Debug, Serialize, Deserialize, PartialEq)]
+#[serde(deny_unknown_fields)]
+pub struct ConsumerFields {
+    pub name: String,
+    pub seen_ms: u64,
+    pub active_ms: Option<u64>,
+}
+
+#[allow(missing_docs, reason = "the format describes the fields")]
+#[derive(Debug, Serialize, Deserialize, PartialEq)]
+#[serde(deny_unknown_fields)]
+pub struct PendingFields {
+    pub id: String,
+    pub consumer: String,
+    pub delivered_ms: u64,
+    pub deliveries: u64,
+}
+
+impl GroupFields {
+    fn of(name: &[u8], group: &GroupState, coding: Coding) -> GroupFields {
+        let string = |bytes: &[u8]| coding.string(bytes).into_owned();
+        let consumers = group.consumers.iter().map(|(name, it)| ConsumerFields {
+            name: string(name),
+            seen_ms: it.seen_ms,
+            active_ms: it.active_ms,
+        });
+        let pending = group.pending.iter().map(|(id, it)| PendingFields {
+            id: id.to_string(),
+            consumer: string(&it.consumer),
+            delivered_ms: it.delivered_ms,
+            deliveries: it.deliveries,
+        });
+        GroupFields {
+            name: string(name),
+            last_id: group.position.last_id.to_string(),
+            entries_read: group.position.entries_read,
+            consumers: consumers.collect(),
+            pending: pending.collect(),
+        }
+    }
 }

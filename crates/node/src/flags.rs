@@ -246,9 +246,9 @@ pub struct KeyspaceFlags {
 }
 
 impl KeyspaceFlags {
-    /// Whether `--namespace` is given.
-    pub fn names_namespace(&self) -> bool {
-        self.namespace.is_some()
+    /// The value of `--namespace`.
+    pub fn namespace(&self) -> Option<&str> {
+        self.namespace.as_deref()
     }
 
     /// The flags of the server, whose connections enter the namespace.

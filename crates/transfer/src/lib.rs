@@ -10,7 +10,7 @@
 //! | `retry`, `error` | which failures are retried, and shared errors |
 //! | [`reader`], [`writer`], `large` | reading and writing the entries of a cluster |
 //! | `later_siblings`, `evictions`, [`flush_watch`], `flush_records` | adding siblings to a key that was missing; noticing that the target evicts or is flushed |
-//! | [`spooled`], `parts` | large collections in temporary files; joining and dividing them |
+//! | [`spooled`], `parts`, `pages` | large collections in temporary files; joining and dividing them |
 //! | [`lines`], [`rdb`], [`table`], [`import_file`] | entries as JSON lines; the snapshots of Redis; CSV files; telling such files apart |
 //! | [`redis`], [`skipped`] | copying a running Redis; keys that are left out |
 //! | `foreign` | the login, `INFO` and error codes of a Redis |
@@ -39,6 +39,7 @@ mod later_siblings;
 pub mod lines;
 mod namespaces;
 pub mod pace;
+mod pages;
 mod paging;
 mod parts;
 mod pipelines;

@@ -1,6 +1,6 @@
 //! The keys that an import leaves out, and why.
 
-use crate::{entry::Quoted, lines::write_bytes};
+use crate::{entry::Quoted, lines::write_key};
 use bytes::Bytes;
 use clockwise_commands::{
     limits::{ITEM_BYTES, LONG_STRING_BYTES, WHOLE_BYTES},
@@ -115,8 +115,7 @@ pub struct SkippedKey {
 impl SkippedKey {
     /// Writes a JSON object, with the name as in an export.
     pub fn write_json(&self, out: &mut impl io::Write) -> io::Result<()> {
-        write!(out, "{{\"db\":{},", self.database)?;
-        write_bytes(out, "key", &self.name)?;
+        write_key(out, self.database, &self.name)?;
         let message = serde_json::Value::from(self.reason.to_string());
         write!(out, ",\"reason\":\"{}\",\"message\":{message}}}", self.reason.code())
     }

@@ -60,6 +60,8 @@ pub struct PolicyCounts {
 pub struct FeedView {
     /// Unique in its keyspace.
     pub name: String,
+    /// In hexadecimal. A later feed of the same name has another one.
+    pub id: String,
     /// `null`: the sharded keyspace.
     pub namespace: Option<String>,
     /// `null`: all keys.

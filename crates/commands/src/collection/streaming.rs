@@ -45,12 +45,19 @@ pub struct LeafWalk {
     kind: ValueType,
     /// The pages to come, each with the height of its parent. The next one is the last.
     pending: Vec<(Child, u8)>,
+    /// Pages up to this version are left out, with all below them.
+    known: u64,
 }
 
 impl LeafWalk {
     /// `None`: the root is damaged.
     pub fn new(root: &Root) -> Option<LeafWalk> {
-        let mut walk = LeafWalk { kind: root.kind(), pending: Vec::new() };
+        LeafWalk::since(root, 0)
+    }
+
+    /// Visits only the pages that were written after the root had so many [changes](Root::changes).
+    pub fn since(root: &Root, changes: u64) -> Option<LeafWalk> {
+        let mut walk = LeafWalk { kind: root.kind(), pending: Vec::new(), known: changes };
         walk.enter(root.tops()?.swap_remove(0));
         Some(walk)
     }
@@ -80,7 +87,14 @@ impl LeafWalk {
     }
 
     fn enter(&mut self, inner: Inner) {
-        self.pending.extend(inner.children.into_iter().rev().map(|child| (child, inner.height)));
+        self.pending.extend(
+            inner
+                .children
+                .into_iter()
+                .rev()
+                .filter(|child| child.version > self.known)
+                .map(|child| (child, inner.height)),
+        );
     }
 }
 

@@ -48,6 +48,12 @@ impl FeedPosition {
         FeedPosition::new(feed, slots, CellPosition::start(Hlc::from_wall_ms(wall_ms)))
     }
 
+    /// The position of a backup, which reads from snapshots and acknowledges only to hold GC back.
+    pub fn of_backup(feed: u64, cells: Vec<CellPosition>) -> FeedPosition {
+        let slots = Feed { id: feed, namespace: None, pattern: None, added_ms: 0 }.slots();
+        FeedPosition { feed, slots, skips_past: false, flushed: FeedVersion::default(), cells }
+    }
+
     /// Fails unless this is a position in that feed.
     pub fn of(self, feed: &Feed) -> Result<FeedPosition, FeedError> {
         let fits =

@@ -275,7 +275,7 @@ impl Listing {
     }
 
     fn take_index(&mut self, slot: Slot, cx: &Context<'_>) {
-        let is_small = count_keys(slot, self.request.scope.databases, &self.flushes, cx)
+        let is_small = self.flushes.count_keys(slot, self.request.scope.databases, cx)
             <= NAMESPACE_PAGE_KEYS.get() as u64;
         let wanted = self.keys.len() + self.request.wanted.max(LEAST_RECORDS.get() as usize);
         for (&(hash, ref key), summary) in NameIndexes::keys(slot, self.request.from.hash, cx) {
@@ -516,18 +516,8 @@ fn flushes_of(slot: Slot, scope: ListScope, cx: &mut Context<'_>) -> KnownFlushe
     if applies { KnownFlushes::of(slot, cx) } else { KnownFlushes::None }
 }
 
-fn count_keys(slot: Slot, databases: Databases, flushes: &KnownFlushes, cx: &Context<'_>) -> u64 {
-    // A key can enter the records before the count of its batch does.
-    if let Some(marker) = flushes.marker()
-        && cx.acceptor().open_proposal(&key::flush_marker(slot.number())).is_none()
-    {
-        return marker.discount(cx.storage().hidden(slot)).keys_in(cx.storage().live(slot), databases);
-    }
-    cx.storage().hidden(slot).keys_in(cx.storage().live(slot), databases)
-}
-
 fn source(slot: Slot, list: &Listing, cx: &Context<'_>) -> KeySource {
-    let has_keys = || count_keys(slot, list.request.scope.databases, &list.flushes, cx) > 0;
+    let has_keys = || list.flushes.count_keys(slot, list.request.scope.databases, cx) > 0;
     if cx.withholds(slot) {
         KeySource::Unknown
     } else if cx.holds(slot) {

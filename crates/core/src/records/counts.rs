@@ -103,6 +103,16 @@ impl HiddenCounts {
         }
     }
 
+    /// A removed namespace may have left keys in the slot of a later one.
+    pub(crate) fn newest_namespace(&self) -> Option<crate::records::key::Namespace> {
+        self.rows.iter().filter_map(|row| row.database?.namespace()).max_by_key(|it| it.id())
+    }
+
+    /// Whether a key that no client can name has a value.
+    pub(crate) fn has_internal_keys(&self) -> bool {
+        self.rows.iter().any(|row| row.database.is_none() && row.live != 0)
+    }
+
     fn rows_of(&self, databases: Databases) -> impl Iterator<Item = (Database, &Row)> {
         self.rows.iter().filter_map(move |row| Some((row.database.filter(|it| databases.include(*it))?, row)))
     }

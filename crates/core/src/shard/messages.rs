@@ -392,6 +392,7 @@ impl Machines {
     fn health_message(&mut self, from: MemberNumber, message: Message, cx: &mut Context<'_>) {
         match message.body {
             Body::Snapshot { .. } => {
+                self.snapshots.note_hints(self.hints.oldest());
                 self.with_snapshots(cx, |snapshots, cx| snapshots.receive(from, message, cx))
             }
             Body::Changes { .. } => super::feeds::receive(self, from, message, cx),

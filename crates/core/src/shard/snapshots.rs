@@ -21,6 +21,7 @@ impl Shard {
         out: &mut Outbox,
     ) {
         self.input(now, store, out, |machines, cx| {
+            machines.snapshots.note_hints(machines.hints.oldest());
             machines.with_snapshots(cx, |snapshots, cx| snapshots.begin(ticket, query, cx));
         });
     }

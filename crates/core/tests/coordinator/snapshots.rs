@@ -341,8 +341,8 @@ fn cells_pause_together_and_count_only_if_they_are_released_in_time() {
         let ask = |cluster: &mut Cluster, slot, question| {
             SnapshotSources::decode(Tool { id, slot, ..Tool::new(cluster) }.ask(question)).expect("an answer")
         };
-        ask(&mut cluster, other, SnapshotQuestion::Hold(200));
-        let mut sources = ask(&mut cluster, slot(), SnapshotQuestion::Hold(200));
+        ask(&mut cluster, other, SnapshotQuestion::Hold(200, None));
+        let mut sources = ask(&mut cluster, slot(), SnapshotQuestion::Hold(200, None));
         assert!(!sources.lacks_member);
         assert!(Tool::new(&mut cluster).take().lacks_member, "the pauses of two ids must not add up");
         ask(&mut cluster, other, SnapshotQuestion::Release);

@@ -1,5 +1,6 @@
 //! Writes, each with keys of its own, and what a snapshot must have of them (rules R60 and R130).
 
+use super::increments::IncrementalCopy;
 use bytes::Bytes;
 use std::{collections::BTreeMap, ops::Range};
 
@@ -25,11 +26,28 @@ pub(super) struct Ledger {
     pub(super) writes: Vec<LedgerWrite>,
     /// How many snapshots were checked.
     pub(super) snapshots: u64,
+    /// In runs with feeds: an incremental backup of each of the two slots.
+    pub(super) copies: [IncrementalCopy; 2],
     /// How many writes got `OOM`.
     pub(super) at_limit: u64,
 }
 
 impl Ledger {
+    /// The same for the incremental backups. They must also lack what the whole snapshot has lost.
+    pub(super) fn check_copies(&mut self, whole: &SlotContents, taken_us: Range<u64>) -> Result<(), String> {
+        let copy = SlotContents::from_iter(self.copies.iter().flat_map(|it| it.contents.clone()));
+        let acknowledged =
+            self.writes.iter().filter(|it| it.acknowledged_us.is_some_and(|at_us| at_us < taken_us.start));
+        let kept = acknowledged
+            .flat_map(|it| &it.keys)
+            .find(|key| copy.contains_key(*key) && !whole.contains_key(*key))
+            .cloned();
+        kept.map_or_else(
+            || self.check(&copy, taken_us),
+            |key| Err(format!("the deleted key {key:?} is still there")),
+        )
+    }
+
     /// Checks a snapshot whose moment lies within this time.
     pub(super) fn check(&mut self, found: &SlotContents, taken_us: Range<u64>) -> Result<(), String> {
         self.snapshots += 1;

@@ -5,9 +5,11 @@
 //! | `calls` | runs their commands and requests in the servers |
 //! | `outage`, `progress` | a lasting fault that leaves a majority, and the check that all kinds of commands succeed |
 //! | `ledger` | writes during the faults, and what a snapshot must have of them |
+//! | `increments` | a copy that is kept current from the changes between snapshots |
 //! | `tenant` | sends these writes, takes snapshots, and checks a size limit |
 
 mod calls;
+mod increments;
 mod ledger;
 mod outage;
 mod progress;
@@ -36,6 +38,8 @@ pub struct ProbeStats {
     pub longest_us: u64,
     /// Snapshots that were read and checked.
     pub snapshots: u64,
+    /// Slots of which only the changes were read.
+    pub increments: u64,
     /// Writes that a size limit has refused.
     pub at_limit: u64,
 }
@@ -46,6 +50,7 @@ impl ProbeStats {
         self.outages += other.outages;
         self.longest_us = self.longest_us.max(other.longest_us);
         self.snapshots += other.snapshots;
+        self.increments += other.increments;
         self.at_limit += other.at_limit;
     }
 }
@@ -117,6 +122,7 @@ impl Probes {
         let tenant = Tenant::new(world, &mut self.calls, &mut self.ledger, self.rng.fork());
         self.violations.extend(tenant.and_then(|tenant| tenant.fill().err()));
         self.stats.snapshots = self.ledger.snapshots;
+        self.stats.increments = self.ledger.copies.iter().map(|it| it.increments).sum();
         self.stats.at_limit = self.ledger.at_limit;
         self.check_progress(Onset::AtTheEnd, world);
     }

@@ -262,24 +262,33 @@ impl<'a> Tenant<'a> {
         let Some(server) = self.rng.choice(serving(self.world)) else { return Ok(None) };
         self.backup = (server, self.rng.u64(..));
         let began_us = self.world.queue.now_us();
+        let has_copies = self.world.plan.has_feeds;
+        let hold = self
+            .ledger
+            .copies
+            .each_ref()
+            .map(|it| SnapshotQuestion::Hold(100, has_copies.then(|| it.position.clone())));
         let (held, released) =
-            (self.ask_cells(SnapshotQuestion::Hold(100)), self.ask_cells(SnapshotQuestion::Release));
+            (self.ask_cells(hold), self.ask_cells([SnapshotQuestion::Release, SnapshotQuestion::Release]));
         let taken_us = began_us..self.world.queue.now_us();
         let found = held.zip(released).and_then(|(mut sources, released)| {
             sources.iter_mut().zip(&released).for_each(|(sources, released)| sources.narrow_to(released));
             self.read(sources)
         });
-        self.ask_cells(SnapshotQuestion::End);
+        self.ask_cells([SnapshotQuestion::End, SnapshotQuestion::End]);
         if let Some(found) = &found {
-            self.ledger.check(found, taken_us).map_err(|what| violation("snapshot", what))?;
+            self.ledger.check(found, taken_us.clone()).map_err(|what| violation("snapshot", what))?;
+            if has_copies {
+                self.ledger.check_copies(found, taken_us).map_err(|what| violation("increment", what))?;
+            }
         }
         Ok(found)
     }
 
-    fn ask_cells(mut self: &mut Self, question: SnapshotQuestion) -> Option<[SnapshotSources; 2]> {
-        let [first, second] = [self.slot, OTHER].map(|slot| {
+    fn ask_cells(mut self: &mut Self, [one, other]: [SnapshotQuestion; 2]) -> Option<[SnapshotSources; 2]> {
+        let [first, second] = [(self.slot, one), (OTHER, other)].map(|(slot, question)| {
             self.asked = slot;
-            SnapshotSources::decode(SnapshotRelay::ask(&mut self, question.clone())).ok()
+            SnapshotSources::decode(SnapshotRelay::ask(&mut self, question)).ok()
         });
         Some([first?, second?])
     }
@@ -293,10 +302,19 @@ impl<'a> Tenant<'a> {
                 committed.add(&mut SnapshotReader::new(&mut *self, sources, vec![slot], None).ok()?).ok()?;
             }
         }
-        for (slot, sources) in cells {
+        let mut copies = self.ledger.copies.clone();
+        for ((slot, sources), copy) in cells.zip(&mut copies) {
             self.asked = slot;
-            self.read_slot(sources, &committed, &mut found)?;
+            self.read_slot(sources.clone(), &committed, &mut found)?;
+            if self.world.plan.has_feeds {
+                *copy = std::mem::take(copy).after(
+                    slot,
+                    SnapshotReader::new(&mut *self, sources, vec![slot], None).ok()?,
+                    &committed,
+                )?;
+            }
         }
+        self.ledger.copies = copies;
         Some(found)
     }
 

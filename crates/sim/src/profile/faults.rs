@@ -98,7 +98,9 @@ impl Profile {
     /// The kinds of faults, with their weights.
     pub fn faults(self) -> &'static [(FaultKind, u32)] {
         match self {
-            Profile::Feeds | Profile::NamespacesFeeds => unreachable!("a plan has the faults of the base profile"),
+            Profile::Feeds | Profile::NamespacesFeeds => {
+                unreachable!("a plan has the faults of the base profile")
+            }
             Profile::Calm => &[(FaultKind::Restart, 3), (FaultKind::Pause, 3), (FaultKind::Reset, 4)],
             Profile::Network => &[
                 (FaultKind::Reset, 2),

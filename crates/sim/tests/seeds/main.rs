@@ -83,6 +83,11 @@ fn unseen_situation(profile: Profile, reports: &[RunReport]) -> Option<&'static 
     let situations = [
         (true, sum(|it| it.probes.outages) > 0, "progress is checked"),
         (profile.has_feeds(), sum(|it| it.changes) > 100 * runs, "consumers get changes"),
+        (
+            profile == Profile::NamespacesFeeds,
+            sum(|it| it.probes.increments) > runs,
+            "backups read only changes",
+        ),
         (lacks_room, sum(|it| it.hints_refused) > 0, "the room for hints is used up"),
         (profile == Profile::Everything, epochs > 5 * runs, "many layouts are entered"),
         (decides, repeats > 0, "clients send changes again"),

@@ -2,7 +2,7 @@
 
 use super::{
     error::{BackupError, Result},
-    manifest::{MANIFEST, POLICY, StoredManifest, Summary, id_time, is_id},
+    manifest::{MANIFEST, MARK, POLICY, StoredManifest, Summary, id_time, is_id},
     stream::Part,
 };
 use crate::storage::{Listed, Storage};
@@ -58,7 +58,7 @@ impl Files {
 fn is_content(file: &str) -> bool {
     let is_of =
         |part: &Part| file.strip_prefix(part.prefix()).is_some_and(|number| number.parse::<u64>().is_ok());
-    file == POLICY || Part::ALL.iter().any(is_of)
+    [POLICY, MARK].contains(&file) || Part::ALL.iter().any(is_of)
 }
 
 /// Whether a backup has an object of this name.
@@ -94,11 +94,11 @@ pub struct Listing {
 /// Which backup to restore. The default is the newest.
 #[derive(Clone, Debug, Default)]
 pub struct Choice {
-    /// The backup with this id.
+    /// The backup or the point with this id.
     pub id: Option<String>,
     /// Only backups of the cluster whose id begins so.
     pub cluster: Option<String>,
-    /// Only backups that began at this time or before.
+    /// Only backups and points of this time or before.
     pub at_ms: Option<u64>,
 }
 
@@ -142,15 +142,46 @@ impl Catalog {
         all.filter(|cluster| cluster.starts_with(prefix.unwrap_or_default())).collect()
     }
 
-    /// The backups of a cluster that have a manifest, newest first, and whether each is complete.
+    /// The backups of a cluster that have a manifest, newest first, and whether each is complete. Runs are left out.
     pub(super) fn of_cluster(&self, cluster: &str) -> Vec<(&Summary, bool)> {
         let all = self
             .backups
             .iter()
             .filter_map(|it| Some((it.summary.as_ref()?, it.state == BackupState::Complete)));
-        let mut own: Vec<_> = all.filter(|(summary, _)| summary.cluster == cluster).collect();
+        let mut own: Vec<_> =
+            all.filter(|(summary, _)| summary.cluster == cluster && summary.base().is_none()).collect();
         own.small_sort_by_key(|(summary, _)| std::cmp::Reverse((summary.sequence, &summary.id)));
         own
+    }
+
+    /// The id of the chosen backup, and the time of the chosen point after it.
+    pub(super) fn choose_point(&self, choice: &Choice) -> Result<(String, Option<u64>)> {
+        let point = choice
+            .id
+            .as_ref()
+            .and_then(|id| id.split_once('+'))
+            .and_then(|(id, ms)| Some((id, ms.parse::<u64>().ok()?)));
+        let id = self.choose(&Choice {
+            id: point.map(|(id, _)| id.to_owned()).or(choice.id.clone()),
+            ..choice.clone()
+        })?;
+        let Some(backup) = self.backups.iter().find(|it| it.id == id).and_then(|it| it.summary.as_ref())
+        else {
+            return Ok((id.to_owned(), None));
+        };
+        if let Some(base) = backup.base() {
+            return Ok((base.clone(), Some(backup.started_ms)));
+        }
+        if choice.id.is_some() {
+            return Ok((id.to_owned(), point.map(|(_, ms)| backup.started_ms.saturating_add(ms))));
+        }
+        // The points of an earlier backup go on until the next one has caught up.
+        let last = |(it, _): &(&Summary, bool)| {
+            let time_ms = *self.points_of(&it.id).range(..=choice.at_ms.unwrap_or(u64::MAX)).next_back()?;
+            (time_ms > backup.started_ms).then(|| (time_ms, it.id.clone()))
+        };
+        let latest = self.of_cluster(&backup.cluster).iter().filter_map(last).max();
+        Ok(latest.map_or((id.to_owned(), None), |(time_ms, id)| (id, Some(time_ms))))
     }
 
     /// The id of the chosen backup. A damaged backup is never passed over for an older one.

@@ -1,4 +1,5 @@
-//! Makes a backup: all entries of the cluster, or those whose digests differ from the index of the newest chain.
+//! Makes a backup: all entries of the cluster, or those that have changed since the newest backup. In slots where the servers cannot
+//! tell, those are the entries whose digests differ from the chain's index.
 
 use super::{
     catalog::{Catalog, Files},
@@ -7,7 +8,8 @@ use super::{
     error::{BackupError, Result},
     flushes,
     manifest::{
-        CHAIN, MANIFEST, Manifest, NAMESPACE_REMOVED, NamespaceKeys, NotedFlush, POLICY, Summary, new_id,
+        CHAIN, MANIFEST, MARK, Manifest, NAMESPACE_REMOVED, NamespaceKeys, NotedFlush, POLICY, Summary,
+        new_id,
     },
     object::{Location, Objects},
     prune::remove,
@@ -20,13 +22,17 @@ use crate::{
     entry::{Namespace, now_ms},
     namespaces::NamespaceDefinition,
     parts::take_leading_parts,
-    reader::{EntrySource, ReadOptions},
+    reader::{EntrySource, ReadMark, ReadMoment, ReadOptions},
+    storage::Storage,
 };
 use clockwise_admin::{
     Credentials,
     members::{Members, failures},
 };
-use std::collections::BTreeMap;
+use std::{
+    cell::Cell,
+    collections::{BTreeMap, BTreeSet},
+};
 
 /// How to back up.
 #[derive(Clone, Debug, Default)]
@@ -54,11 +60,38 @@ pub struct Created {
 pub(super) trait Origin {
     fn id(&self) -> &str;
     fn policy(&self) -> Result<Vec<u8>>;
-    fn entries(&self, namespaces: &[NamespaceDefinition]) -> Box<dyn EntrySource>;
+    fn entries(
+        &self,
+        namespaces: &[NamespaceDefinition],
+        earlier: ReadMark,
+        is_full: bool,
+    ) -> Box<dyn EntrySource>;
     fn flushes(&self, namespaces: &[NamespaceDefinition]) -> Vec<NotedFlush>;
 }
 
-struct RunningCluster<'a>(&'a Cluster, Reader, &'a Progress);
+pub(super) struct RunningCluster<'a>(&'a Cluster, Reader, &'a Progress);
+
+impl<'a> RunningCluster<'a> {
+    pub(super) fn new(cluster: &'a Cluster, options: &'a BackupOptions) -> RunningCluster<'a> {
+        let reading =
+            ReadOptions { pace: options.pace.clone(), progress: options.progress.clone(), pattern: None };
+        RunningCluster(cluster, Reader::new(cluster, reading), &options.progress)
+    }
+
+    /// Fails if the login cannot make a backup.
+    pub(super) fn check(cluster: &Cluster) -> Result<()> {
+        let why = match () {
+            () if cluster.is_confined() => {
+                "a backup is of the whole cluster, and this login is of a namespace: use `clockwise export`"
+            }
+            () if cluster.id().is_empty() => {
+                "NOPERM the user may not run INFO, which names the cluster: use the role `backup`"
+            }
+            () => return Ok(()),
+        };
+        Err(why.to_owned().into())
+    }
+}
 
 impl Origin for RunningCluster<'_> {
     fn id(&self) -> &str {
@@ -69,8 +102,13 @@ impl Origin for RunningCluster<'_> {
         users::read(self.0, self.2)
     }
 
-    fn entries(&self, namespaces: &[NamespaceDefinition]) -> Box<dyn EntrySource> {
-        self.1.clone().with_namespaces(namespaces.iter().map(|it| it.place)).source()
+    fn entries(
+        &self,
+        namespaces: &[NamespaceDefinition],
+        earlier: ReadMark,
+        is_full: bool,
+    ) -> Box<dyn EntrySource> {
+        self.1.clone().with_namespaces(namespaces.iter().map(|it| it.place)).source(Some((earlier, is_full)))
     }
 
     fn flushes(&self, namespaces: &[NamespaceDefinition]) -> Vec<NotedFlush> {
@@ -80,29 +118,8 @@ impl Origin for RunningCluster<'_> {
 
 /// Backs up a cluster. A backup that fails removes its objects, if the storage still answers.
 pub fn back_up(cluster: &Cluster, location: &Location, options: &BackupOptions) -> Result<Created> {
-    if cluster.is_confined() {
-        return Err(
-            "a backup is of the whole cluster, and this login is of a namespace: use `clockwise export`"
-                .to_owned()
-                .into(),
-        );
-    }
-    if cluster.id().is_empty() {
-        return Err("NOPERM the user may not run INFO, which names the cluster: use the role `backup`"
-            .to_owned()
-            .into());
-    }
-    let reading = ReadOptions {
-        pace: options.pace.clone(),
-        progress: options.progress.clone(),
-        ..ReadOptions::default()
-    };
-    create(
-        &RunningCluster(cluster, Reader::new(cluster, reading), &options.progress),
-        location,
-        options,
-        now_ms(),
-    )
+    RunningCluster::check(cluster)?;
+    create(&RunningCluster::new(cluster, options), location, options, (now_ms(), 0))
 }
 
 /// Tells all members that a backup is complete, for their metrics and status. Returns why some were not told.
@@ -115,106 +132,148 @@ pub fn report(cluster: &Cluster, credentials: Credentials) -> Vec<String> {
     failures(&answers).map(|(member, why)| format!("{member}: {why}")).collect()
 }
 
+/// `began`: the present time, and the id of the feed of a continuous backup, or 0.
 pub(super) fn create(
     origin: &dyn Origin,
     location: &Location,
     options: &BackupOptions,
-    started_ms: u64,
+    began: (u64, u64),
 ) -> Result<Created> {
-    match attempt(origin, location, options, started_ms) {
+    let attempt = |options: &BackupOptions, trusts_servers: &Cell<bool>| {
+        let key_id = location.key.as_ref().map(|key| key.id());
+        let (id, cluster) = (new_id(began.0)?, origin.id().to_owned());
+        let summary = Summary { id, cluster, started_ms: began.0, key_id, ..Summary::default() };
+        let (policy, draft) =
+            (origin.policy()?, BackupDraft { origin, location, options, feed: began.1, trusts_servers });
+        let (manifest, stored_bytes) = publish(location, summary, |summary, objects, lease| {
+            draft.write(summary, &policy, objects, lease)
+        })?;
+        Ok(Created { summary: manifest.summary, stored_bytes, damage: None })
+    };
+    let trusts_servers = Cell::new(true);
+    let first = match attempt(options, &trusts_servers) {
+        Err(BackupError::Failed(_)) if !trusts_servers.get() => attempt(options, &trusts_servers),
+        result => result,
+    };
+    match first {
         Err(BackupError::Damaged(why)) if !options.full => {
-            let created =
-                attempt(origin, location, &BackupOptions { full: true, ..options.clone() }, started_ms)?;
+            let created = attempt(&BackupOptions { full: true, ..options.clone() }, &trusts_servers)?;
             Ok(Created { damage: Some(why), ..created })
         }
         result => result,
     }
 }
 
-fn attempt(
-    origin: &dyn Origin,
+/// Has the objects of a backup written, and then writes its manifest. Also returns the size of all.
+pub(super) fn publish(
     location: &Location,
-    options: &BackupOptions,
-    started_ms: u64,
-) -> Result<Created> {
-    let (storage, policy, id) = (&*location.storage, origin.policy()?, new_id(started_ms)?);
-    let mut lease = Lease::take(storage, &id, origin.id())?;
-    let key_id = location.key.as_ref().map(|key| key.id());
-    let summary =
-        Summary { id: id.clone(), cluster: origin.id().to_owned(), started_ms, key_id, ..Summary::default() };
-    let manifest =
-        write_objects(origin, location, options, summary, &policy, &mut lease).inspect_err(|_| {
-            // `prune` removes what is left.
-            let _ = remove(storage, &id);
-        })?;
+    summary: Summary,
+    write: impl FnOnce(Summary, Objects<'_>, &mut Lease<'_>) -> Result<Manifest>,
+) -> Result<(Manifest, u64)> {
+    let (storage, id) = (&*location.storage, summary.id.clone());
+    let mut lease = Lease::take(storage, &id, &summary.cluster)?;
+    let key = location.key.as_ref();
+    let manifest = write(summary, Objects { storage, id: &id, key }, &mut lease)
+        .and_then(|manifest| require_objects(storage, &manifest).map(|()| manifest))
+        // `prune` removes what is left.
+        .inspect_err(|_| drop(remove(storage, &id)))?;
     // Nothing is removed if this fails: the manifest may be there all the same, and another backup may build on it.
-    let bytes = manifest.encode(location.key.as_ref());
+    let bytes = manifest.encode(key);
     storage.put_new(&id, MANIFEST, &bytes)?;
-    // A listing has shown the other objects. S3 can answer 200 with an error in the body.
+    // S3 can answer 200 with an error in the body.
     if !storage.has(&id, MANIFEST, &bytes)? {
         return Err(format!("{storage} has acknowledged {id}/{MANIFEST}, but has not stored it").into());
     }
     lease.release();
-    Ok(Created {
-        stored_bytes: manifest.totals().1 + bytes.len() as u64,
-        summary: manifest.summary,
-        damage: None,
-    })
+    let stored_bytes = manifest.totals().1 + bytes.len() as u64;
+    Ok((manifest, stored_bytes))
 }
 
-fn write_objects(
-    origin: &dyn Origin,
-    location: &Location,
-    options: &BackupOptions,
-    mut summary: Summary,
-    policy: &[u8],
-    lease: &mut Lease<'_>,
-) -> Result<Manifest> {
-    let (storage, id) = (&*location.storage, summary.id.clone());
-    let objects = Objects { storage, id: &id, key: location.key.as_ref() };
-    let namespaces = users::namespaces_in(policy)?;
-    summary.namespaces = namespaces.len().try_into().ok();
-    // Written before the catalog is read: unlike the marker it stays, so no listing of `prune` can miss this backup.
-    let policy = objects.write(POLICY, policy, 0)?;
-    let chain = choose_chain(location, &mut summary, options.full)?;
-    lease.narrow_to(summary.full())?;
-    let [data, index] = Part::ALL.map(|part| StreamWriter::new(objects, part));
-    options.progress.begin(if chain.is_empty() { "reading" } else { "comparing" });
-    let earlier = (!chain.is_empty()).then(|| Merge::new(location, &chain, Part::Index)).transpose()?;
-    let mut run = Run {
-        earlier: EarlierKeys::new(earlier, lease),
-        data,
-        index,
-        summary,
-        last: None,
-        keys: BTreeMap::new(),
-    };
-    run.store_changes(origin.entries(&namespaces))?;
-    warn_of_changes(&namespaces, &users::namespaces_in(&origin.policy()?)?, &options.progress)?;
-    let (data, index) = (run.data.finish()?, run.index.finish()?);
-    run.summary.flushes = origin.flushes(&namespaces);
-    run.summary.namespace_keys.extend(namespaces.iter().map(|it| NamespaceKeys {
-        id: it.lasting_id(),
-        name: location.key.is_none().then(|| it.name.clone()),
-        keys: run.keys.get(&Some(it.place)).copied().unwrap_or(0),
-    }));
-    let warnings = options.progress.gaps();
-    let manifest =
-        Manifest { summary: Summary { finished_ms: now_ms(), warnings, ..run.summary }, policy, data, index };
-    for needed in chain.iter().chain([&manifest]) {
-        if !Files::are_there(storage, &needed.summary.id, needed.totals())? {
-            return Err(BackupError::Damaged(format!(
-                "objects of {storage}/{} were removed during the backup",
-                needed.summary.id
-            )));
+fn require_objects(storage: &dyn Storage, manifest: &Manifest) -> Result<()> {
+    let id = &manifest.summary.id;
+    match Files::are_there(storage, id, manifest.totals())? {
+        true => Ok(()),
+        false => {
+            Err(BackupError::Damaged(format!("objects of {storage}/{id} were removed during the backup")))
         }
     }
-    run.earlier.renew_lease()?;
-    Ok(manifest)
+}
+
+/// One attempt at a backup.
+struct BackupDraft<'a> {
+    origin: &'a dyn Origin,
+    location: &'a Location,
+    options: &'a BackupOptions,
+    feed: u64,
+    /// Whether the servers are asked what has changed. Such a read does not outlast the loss of its snapshot, so it is tried once.
+    trusts_servers: &'a Cell<bool>,
+}
+
+impl BackupDraft<'_> {
+    fn write(
+        &self,
+        mut summary: Summary,
+        policy: &[u8],
+        objects: Objects<'_>,
+        lease: &mut Lease<'_>,
+    ) -> Result<Manifest> {
+        let BackupDraft { origin, location, options, .. } = *self;
+        let namespaces = users::namespaces_in(policy)?;
+        summary.namespaces = namespaces.len().try_into().ok();
+        // Written before the catalog is read: unlike the marker it stays, so no listing of `prune` can miss this backup.
+        let policy = objects.write(POLICY, policy, 0)?;
+        let chain = choose_chain(location, &mut summary, options.full)?;
+        lease.narrow_to(summary.full())?;
+        let mark = chain.last().map(|it| it.read_mark(location)).transpose()?.flatten().unwrap_or_default();
+        let mut entries = origin.entries(
+            &namespaces,
+            mark.held_by(self.feed),
+            chain.is_empty() || !self.trusts_servers.get(),
+        );
+        options.progress.begin(if chain.is_empty() { "reading" } else { "comparing" });
+        let moment =
+            entries.begin()?.inspect(|it| summary.started_ms = it.time_ms).filter(|it| !it.is_whole());
+        let (whole, keys) = moment.map(|ReadMoment { whole, other_keys, .. }| (whole, other_keys)).unzip();
+        summary.is_estimated = whole.is_some();
+        let has_index = !chain.is_empty() && whole.as_ref().is_none_or(|it| !it.is_empty());
+        let earlier = has_index.then(|| Merge::new(location, &chain, Part::Index)).transpose()?;
+        let [data, index] = Part::ALL.map(|part| StreamWriter::new(objects, part));
+        let (earlier, keys) = (EarlierKeys::new(earlier, whole.as_ref(), lease), keys.unwrap_or_default());
+        let mut run = Run { earlier, data, index, summary, last: None, keys };
+        run.store_changes(&mut *entries, whole.as_ref())
+            .inspect_err(|_| self.trusts_servers.update(|it| it && whole.is_none()))?;
+        warn_of_changes(&namespaces, &users::namespaces_in(&origin.policy()?)?, &options.progress)?;
+        let mark = entries.take_mark().map(|it| objects.write(MARK, &it.encode(), 0)).transpose()?;
+        let (data, index) = (run.data.finish()?, run.index.finish()?);
+        let summary = Summary {
+            keys: run.keys.values().sum(),
+            namespace_keys: namespace_keys(&namespaces, &run.keys, location),
+            flushes: origin.flushes(&namespaces),
+            finished_ms: now_ms(),
+            warnings: options.progress.gaps(),
+            ..run.summary
+        };
+        chain.iter().try_for_each(|needed| require_objects(objects.storage, needed))?;
+        run.earlier.renew_lease()?;
+        Ok(Manifest { summary, policy, mark, data, index })
+    }
+}
+
+pub(super) fn namespace_keys(
+    namespaces: &[NamespaceDefinition],
+    keys: &BTreeMap<Option<Namespace>, u64>,
+    location: &Location,
+) -> Vec<NamespaceKeys> {
+    let count = |it: &NamespaceDefinition| NamespaceKeys {
+        id: it.lasting_id(),
+        name: location.key.is_none().then(|| it.name.clone()),
+        keys: keys.get(&Some(it.place)).copied().unwrap_or(0),
+    };
+    namespaces.iter().map(count).collect()
 }
 
 /// Warns of namespaces that were added or removed during the backup. A replaced one may have been read while its old keys were purged.
-fn warn_of_changes(
+pub(super) fn warn_of_changes(
     before: &[NamespaceDefinition],
     after: &[NamespaceDefinition],
     progress: &Progress,
@@ -289,25 +348,30 @@ impl Run<'_, '_> {
             self.data.push(&entry.key, &Content::LeadingItems(part))?;
             self.earlier.renew_lease()
         })?;
-        self.summary.keys += 1;
         self.summary.changed_keys += 1;
         self.push(entry.key, &Content::Siblings(entry.siblings), &Content::Digest(digest))
     }
 
-    /// Walks through the index and the cluster's digests side by side.
-    fn store_changes(&mut self, mut entries: Box<dyn EntrySource>) -> Result<()> {
+    fn delete(&mut self, key: Key) -> Result<()> {
+        self.summary.deleted_keys += 1;
+        self.push(key, &Content::Deleted, &Content::Deleted)
+    }
+
+    /// Walks through the index and the cluster's digests side by side. Outside the `whole` slots, the entries are the changes.
+    fn store_changes(&mut self, entries: &mut dyn EntrySource, whole: Option<&BTreeSet<u16>>) -> Result<()> {
         loop {
             let next = entries.next_entry(&mut self.earlier)?;
             while let Some((key, _)) =
                 self.earlier.next_if(|key| next.as_ref().is_none_or(|it| *key < it.0.key))?
             {
-                self.summary.deleted_keys += 1;
-                self.push(key, &Content::Deleted, &Content::Deleted)?;
+                self.delete(key)?;
             }
             let Some((entry, digest)) = next else { return Ok(()) };
-            *self.keys.entry(entry.key.namespace()).or_default() += 1;
+            *self.keys.entry(entry.key.namespace()).or_default() +=
+                u64::from(whole.is_none_or(|it| it.contains(&entry.key.slot())));
             match self.earlier.next_if(|key| *key == entry.key)? {
-                Some((_, Content::Digest(earlier))) if earlier == digest => self.summary.keys += 1,
+                Some((_, Content::Digest(earlier))) if earlier == digest => {}
+                _ if entry.siblings.is_empty() => self.delete(entry.key)?,
                 _ => self.store((entry, digest))?,
             }
         }

@@ -102,11 +102,11 @@ impl<'a> Destinations<'a> {
         self.keyspaces().filter_map(|it| self.target(it))
     }
 
-    /// Begins to read what the destination of a keyspace holds, as far as `mode` depends on that.
+    /// Begins to read what the destination of a keyspace holds, as far as `mode` depends on that, or in any case for a dry run.
     pub(super) fn present(
         &self,
         keyspace: SavedKeyspace,
-        mode: RestoreMode,
+        (mode, is_dry_run): (RestoreMode, bool),
         room_bytes: Option<i64>,
         mut reading: ReadOptions,
     ) -> PresentEntries {
@@ -117,7 +117,7 @@ impl<'a> Destinations<'a> {
         let is_read =
             mode != RestoreMode::Replace && (mode != RestoreMode::OnlyMissing || room_bytes.is_some());
         let entries = match self.cluster_of(keyspace) {
-            Some(cluster) if is_read => Some(Reader::new(&cluster, reading).entries()),
+            Some(cluster) if is_read || is_dry_run => Some(Reader::new(&cluster, reading).entries()),
             _ => None,
         };
         let title = keyspace

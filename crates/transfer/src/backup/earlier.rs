@@ -7,7 +7,7 @@ use super::{
     stream::Merge,
 };
 use crate::{Digest, Key, reader::Baseline};
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 /// Most keys that are read ahead. Behind more deleted keys than that, some unchanged values are read in vain.
 const AHEAD_KEYS: usize = if cfg!(test) { 4 } else { 32_768 };
@@ -15,6 +15,8 @@ const AHEAD_KEYS: usize = if cfg!(test) { 4 } else { 32_768 };
 pub(super) struct EarlierKeys<'a, 'b> {
     /// `None` for a full backup.
     index: Option<Merge<'a>>,
+    /// The slots that are compared. `None`: all.
+    slots: Option<&'a BTreeSet<u16>>,
     ahead: VecDeque<(Key, Content)>,
     lease: &'a mut Lease<'b>,
     /// An error during a call of the reader.
@@ -22,8 +24,12 @@ pub(super) struct EarlierKeys<'a, 'b> {
 }
 
 impl<'a, 'b> EarlierKeys<'a, 'b> {
-    pub(super) fn new(index: Option<Merge<'a>>, lease: &'a mut Lease<'b>) -> EarlierKeys<'a, 'b> {
-        EarlierKeys { index, ahead: VecDeque::new(), lease, failure: None }
+    pub(super) fn new(
+        index: Option<Merge<'a>>,
+        slots: Option<&'a BTreeSet<u16>>,
+        lease: &'a mut Lease<'b>,
+    ) -> EarlierKeys<'a, 'b> {
+        EarlierKeys { index, slots, ahead: VecDeque::new(), lease, failure: None }
     }
 
     /// Takes the next key, if it is wanted.
@@ -46,8 +52,15 @@ impl<'a, 'b> EarlierKeys<'a, 'b> {
     /// False at the end of the index.
     fn read_ahead(&mut self) -> bool {
         let (Some(index), None) = (&mut self.index, &self.failure) else { return false };
-        let next = index.next_record().map_err(|error| self.failure = Some(error));
-        next.ok().flatten().map(|record| self.ahead.push_back(record)).is_some()
+        loop {
+            match self.lease.renew_if_due().and_then(|()| index.next_record()) {
+                Ok(Some((key, _))) if self.slots.is_some_and(|it| !it.contains(&key.slot())) => {}
+                next => {
+                    let next = next.map_err(|error| self.failure = Some(error));
+                    return next.ok().flatten().map(|record| self.ahead.push_back(record)).is_some();
+                }
+            }
+        }
     }
 }
 

@@ -5,7 +5,7 @@ use super::{
     key::BackupKey,
     object::{Location, ObjectFacts, Objects, sha256},
 };
-use crate::{storage::Storage, utc};
+use crate::{reader::ReadMark, storage::Storage, utc};
 use clockwise_admin::{
     hex::{hex, unhex},
     random::random_bytes,
@@ -17,9 +17,11 @@ use std::num::NonZeroUsize;
 pub(super) const MANIFEST: &str = "manifest";
 /// The object with the users and settings.
 pub(super) const POLICY: &str = "policy";
+/// The object from which the next backup learns where this one has stopped.
+pub(super) const MARK: &str = "mark";
 const FORMAT: &str = "clockwise-backup ";
-/// Only a backup with namespaces has the second version, so that a release without them restores all others.
-const VERSIONS: [&str; 2] = ["1", "2"];
+/// The last one is written.
+const VERSIONS: [&str; 3] = ["1", "2", "3"];
 /// Enough for two million objects.
 const MANIFEST_BYTES: u64 = 256 * 1024 * 1024;
 /// The most backups in a chain.
@@ -34,7 +36,7 @@ pub struct Summary {
     pub cluster: String,
     /// One more than that of the cluster's newest backup at the start. Unlike a time, it is right under a wrong clock.
     pub sequence: u64,
-    /// When it began, in milliseconds since 1970. It holds every write that was acknowledged before.
+    /// Its moment, in milliseconds since 1970. It holds every write that was acknowledged before. In a run, that of the last point.
     pub started_ms: u64,
     /// When it ended.
     pub finished_ms: u64,
@@ -42,6 +44,9 @@ pub struct Summary {
     pub builds_on: Vec<String>,
     /// The keys that the cluster had.
     pub keys: u64,
+    /// The servers have counted the keys, and may have included expired ones.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_estimated: bool,
     /// The keys whose values this backup stores itself.
     pub changed_keys: u64,
     /// The keys that it notes as deleted.
@@ -60,6 +65,28 @@ pub struct Summary {
     /// The latest flushes that the servers knew when it ended.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub flushes: Vec<NotedFlush>,
+    /// Only in a run of a continuous backup: its points, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub points: Vec<Point>,
+    /// The time of the point before its first one. `None`: that one follows the backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub after_ms: Option<u64>,
+    /// The time of the first point with the same policy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub policy_ms: Option<u64>,
+}
+
+/// One moment of a continuous backup.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Point {
+    /// In milliseconds since 1970.
+    pub time_ms: u64,
+    /// The slots of which it has all keys, and not only the changes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub whole_slots: Vec<u16>,
+    /// Why it may lack acknowledged writes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// How many keys a backup has of one namespace.
@@ -99,6 +126,11 @@ impl Summary {
         self.builds_on.iter().chain([&self.id])
     }
 
+    /// For a run of points, the id of the backup that they follow.
+    pub fn base(&self) -> Option<&String> {
+        self.builds_on.last().filter(|_| !self.points.is_empty())
+    }
+
     /// The id of the full backup of its chain.
     pub(super) fn full(&self) -> &String {
         self.builds_on.first().unwrap_or(&self.id)
@@ -126,6 +158,8 @@ pub(super) struct Manifest {
     #[serde(flatten)]
     pub(super) summary: Summary,
     pub(super) policy: ObjectFacts,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) mark: Option<ObjectFacts>,
     pub(super) data: Vec<ObjectFacts>,
     pub(super) index: Vec<ObjectFacts>,
 }
@@ -141,7 +175,7 @@ pub(super) struct StoredManifest {
 impl Manifest {
     pub(super) fn encode(&self, key: Option<&BackupKey>) -> Vec<u8> {
         let json = serde_json::to_string(self).expect("a manifest has no map");
-        let text = format!("{FORMAT}{}\n{json}\n", VERSIONS[usize::from(self.summary.namespaces.is_some())]);
+        let text = format!("{FORMAT}{}\n{json}\n", VERSIONS[VERSIONS.len() - 1]);
         let checksum = sha256(text.as_bytes());
         let mac = key
             .map(|key| format!(" {}", hex(hmac::sign(&key.for_manifests(), checksum.as_bytes()).as_ref())));
@@ -187,9 +221,17 @@ impl Manifest {
         Objects { storage: &*location.storage, id: &self.summary.id, key }
     }
 
+    pub(super) fn read_mark(&self, location: &Location) -> Result<Option<ReadMark>> {
+        let objects = self.objects(location);
+        let read = |facts| {
+            ReadMark::decode(objects.read(MARK, facts)?).map_err(|_| objects.damaged(MARK, "is no mark"))
+        };
+        self.mark.as_ref().map(read).transpose()
+    }
+
     /// The number and the size of the objects that it lists.
     pub(super) fn totals(&self) -> (u64, u64) {
-        let all = self.data.iter().chain(&self.index).chain([&self.policy]);
+        let all = self.data.iter().chain(&self.index).chain([&self.policy]).chain(&self.mark);
         all.fold((0, 0), |(count, bytes), object| (count + 1, object.bytes.saturating_add(bytes)))
     }
 }
@@ -215,7 +257,8 @@ impl StoredManifest {
         }
         let is_valid = |Manifest { summary, .. }: &Manifest| {
             summary.id == id
-                && summary.builds_on.len() < CHAIN
+                && summary.builds_on.len() < CHAIN + usize::from(!summary.points.is_empty())
+                && summary.points.iter().all(|it| Some(it.time_ms) > summary.after_ms)
                 && summary.builds_on.iter().all(|earlier| is_id(earlier) && earlier != id)
                 && summary.key_id.is_some() != mac.is_empty()
         };

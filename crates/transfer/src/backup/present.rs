@@ -1,12 +1,16 @@
 //! Compares what a keyspace holds with the backup that is restored into it. Unless the two are merged, it may hold only keys and values of
 //! the backup. So an interrupted restore passes, and needs no state.
 
-use super::error::{BackupError, Result};
-use crate::{Digest, Entry, Sibling, entry::now_ms, reader::Stream};
+use super::{
+    error::{BackupError, Result},
+    record::Content,
+    record_spool::RecordSpool,
+};
+use crate::{Digest, Entry, Key, Sibling, entry::now_ms, reader::Stream};
 use bytes::Bytes;
 use clockwise_commands::limits::UNPAGED_BYTES;
 use clockwise_wire::glob::Pattern;
-use std::iter::Peekable;
+use std::{cmp::Ordering, iter::Peekable};
 
 /// What a key counts towards the size of its namespace, besides its name and value.
 const KEY_OVERHEAD_BYTES: i64 = 64;
@@ -25,6 +29,49 @@ pub enum RestoreMode {
     Replace,
 }
 
+/// The most keys that a comparison names of each kind.
+const EXAMPLES: usize = 10;
+
+/// How the keys that a restore covers differ from the backup. Each kind has its number, and the first keys.
+#[derive(Clone, Debug, Default, serde::Serialize)]
+pub struct Differences {
+    /// Only the backup has them.
+    pub missing: (u64, Vec<String>),
+    /// They have other values.
+    pub changed: (u64, Vec<String>),
+    /// Only the cluster has them.
+    pub extra: (u64, Vec<String>),
+}
+
+/// The result for one keyspace.
+#[derive(Default)]
+pub(super) struct Comparison {
+    pub(super) differences: Differences,
+    /// The extra keys, if they are to be deleted.
+    pub(super) extra: Option<RecordSpool>,
+}
+
+fn note((count, first): &mut (u64, Vec<String>), key: &Key, title: &str) {
+    *count += 1;
+    if first.len() < EXAMPLES {
+        first.push(if key.namespace().is_some() { format!("{key} in {title}") } else { key.to_string() });
+    }
+}
+
+impl std::ops::AddAssign<Differences> for Differences {
+    fn add_assign(&mut self, other: Differences) {
+        for (own, more) in [
+            (&mut self.missing, other.missing),
+            (&mut self.changed, other.changed),
+            (&mut self.extra, other.extra),
+        ] {
+            own.0 += more.0;
+            own.1.extend(more.1);
+            own.1.truncate(EXAMPLES);
+        }
+    }
+}
+
 /// The entries of one keyspace that are not compared yet.
 pub(super) struct PresentEntries {
     rest: Peekable<Stream<(Entry, Digest)>>,
@@ -35,8 +82,9 @@ pub(super) struct PresentEntries {
     room_bytes: Option<i64>,
     /// The keys that are restored. `None`: all.
     pattern: Option<Pattern>,
-    /// The keys that have a value which the backup replaces. `None`: the keyspace cannot be read, which must not stop a merge.
-    overwritten: Option<u64>,
+    found: Comparison,
+    /// Why the keyspace cannot be read, which must not stop a merge.
+    failure: Option<crate::Error>,
 }
 
 impl PresentEntries {
@@ -47,7 +95,8 @@ impl PresentEntries {
             mode,
             room_bytes: None,
             pattern: None,
-            overwritten: Some(0),
+            found: Comparison::default(),
+            failure: None,
         }
     }
 
@@ -56,31 +105,55 @@ impl PresentEntries {
         PresentEntries { room_bytes, pattern: pattern.map(Pattern::new), ..self }
     }
 
-    /// Takes the backup's next entry for this keyspace.
-    pub(super) fn compare(&mut self, entry: Entry) -> Result<()> {
-        let (Entry { key, siblings }, merges) = (&entry, self.mode != RestoreMode::Fill);
-        let is_written = is_live(&entry) && self.pattern.as_ref().is_none_or(|it| it.matches(key.name()));
-        let size = |entry: &Entry| KEY_OVERHEAD_BYTES + entry.bytes() as i64;
-        let mut added_bytes = size(&entry);
-        let beside = |found: &Entry| key.clone().within(found.key.namespace());
-        while let Some(count) = self.overwritten
-            && let Some(next) = self.rest.next_if(|next| !matches!(next, Ok((it, _)) if it.key > beside(it)))
+    /// Also keeps the names of the extra keys.
+    pub(super) fn keeping_extra(mut self, keeps: bool) -> PresentEntries {
+        self.found.extra = keeps.then(RecordSpool::default);
+        self
+    }
+
+    /// Passes the keys before that of the backup's next entry, or all. Returns the present entry of that key.
+    fn advance_to(&mut self, next: Option<&Key>) -> Result<Option<Entry>> {
+        let order = |found: &Entry| next.map(|it| found.key.cmp(&it.clone().within(found.key.namespace())));
+        while self.failure.is_none()
+            && let Some(read) = self
+                .rest
+                .next_if(|read| !matches!(read, Ok((it, _)) if order(it).is_some_and(Ordering::is_gt)))
         {
-            if let Ok((found, _)) = &next
-                && found.key == beside(found)
-            {
-                added_bytes = if self.mode == RestoreMode::Merge { added_bytes - size(found) } else { 0 };
-            }
-            match next {
-                Err(_) if merges => self.overwritten = None,
-                Err(error) => return Err(error.into()),
-                Ok((found, _)) if found.key == beside(&found) && are_among(&found.siblings, siblings)? => {}
-                Ok(_) if !merges => return Err(self.occupied()),
-                Ok((found, _)) => {
-                    self.overwritten = Some(count + u64::from(is_written && found.key == beside(&found)));
-                }
+            match read {
+                Ok((found, _)) if order(&found).is_some_and(Ordering::is_eq) => return Ok(Some(found)),
+                Ok(_) if self.mode == RestoreMode::Fill => return Err(self.occupied()),
+                Ok((found, _)) => self.note_extra(&found.key)?,
+                Err(error) if self.mode == RestoreMode::Fill => return Err(error.into()),
+                Err(error) => self.failure = Some(error),
             }
         }
+        Ok(None)
+    }
+
+    fn note_extra(&mut self, key: &Key) -> Result<()> {
+        note(&mut self.found.differences.extra, key, &self.title);
+        self.found.extra.iter_mut().try_for_each(|all| all.push(key, Content::Deleted))
+    }
+
+    /// Takes the backup's next entry for this keyspace.
+    pub(super) fn compare(&mut self, entry: Entry) -> Result<()> {
+        let (Entry { key, siblings }, found) = (&entry, self.advance_to(Some(&entry.key))?);
+        let is_written = is_live(&entry) && self.pattern.as_ref().is_none_or(|it| it.matches(key.name()));
+        match &found {
+            Some(found) if are_among(&found.siblings, siblings)? => {}
+            Some(_) if self.mode == RestoreMode::Fill => return Err(self.occupied()),
+            Some(_) if is_written => note(&mut self.found.differences.changed, key, &self.title),
+            // The value of the backup has expired.
+            Some(found) => self.note_extra(&found.key)?,
+            None if is_written => note(&mut self.found.differences.missing, key, &self.title),
+            None => {}
+        }
+        let size = |entry: &Entry| KEY_OVERHEAD_BYTES + entry.bytes() as i64;
+        let added_bytes = match (found, self.mode) {
+            (None, _) | (_, RestoreMode::Replace) => size(&entry),
+            (Some(found), RestoreMode::Merge) => size(&entry) - size(&found),
+            _ => 0,
+        };
         // A large value is loaded beside the one that it replaces.
         let is_beside = self.mode == RestoreMode::Merge && entry.bytes() > UNPAGED_BYTES;
         let needed_bytes = if is_beside { size(&entry) } else { added_bytes };
@@ -94,14 +167,8 @@ impl PresentEntries {
 
     /// The values that the key of the backup's next entry has in the keyspace.
     pub(super) fn siblings_of(&mut self, entry: &Entry) -> Result<Vec<Sibling>> {
-        let beside = |found: &Entry| entry.key.clone().within(found.key.namespace());
-        while let Some(next) = self.rest.next_if(|next| !matches!(next, Ok((it, _)) if it.key > beside(it))) {
-            let (found, _) = next?;
-            if found.key == beside(&found) {
-                return Ok(found.siblings);
-            }
-        }
-        Ok(Vec::new())
+        let found = self.advance_to(Some(&entry.key))?;
+        self.failure.clone().map_or(Ok(found.map_or_default(|it| it.siblings)), |error| Err(error.into()))
     }
 
     fn take_room(&mut self, needed_bytes: i64, added_bytes: i64) -> Result<()> {
@@ -117,13 +184,10 @@ impl PresentEntries {
         Ok(())
     }
 
-    /// The backup has no further entry for this keyspace. Returns how many keys it overwrites with other values, if that is known.
-    pub(super) fn finish(mut self) -> Result<Option<u64>> {
-        if self.mode == RestoreMode::Fill && self.rest.next().transpose()?.is_some() {
-            Err(self.occupied())
-        } else {
-            Ok(self.overwritten)
-        }
+    /// The backup has no further entry for this keyspace. The inner error: the keyspace cannot be read.
+    pub(super) fn finish(mut self) -> Result<crate::Result<Comparison>> {
+        self.advance_to(None)?;
+        Ok(self.failure.map_or(Ok(self.found), Err))
     }
 
     fn occupied(&self) -> BackupError {

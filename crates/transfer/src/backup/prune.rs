@@ -22,6 +22,8 @@ pub struct Retention {
     pub daily: u32,
     /// The last backup of each of this many weeks, from Monday to Sunday.
     pub weekly: u32,
+    /// Every point and backup of this time before the newest one, and the last backup before. Without it, points stay for 24 hours.
+    pub window_ms: Option<u64>,
 }
 
 /// What to prune.
@@ -69,7 +71,14 @@ pub fn prune(storage: &dyn Storage, options: &PruneOptions) -> Result<Pruned> {
     if let Some(retention) = options.retention {
         for cluster in catalog.clusters(options.cluster.as_deref()) {
             let backups = catalog.of_cluster(cluster);
-            let mut kept = retention.chains(&backups);
+            let (mut kept, recent) = (retention.chains(&backups), retention.window(&catalog, &backups));
+            let has_points = |backup: &Summary| catalog.runs_of(&backup.id).next().is_some();
+            kept.extend(
+                recent
+                    .iter()
+                    .filter(|it| retention.window_ms.is_some() || has_points(it))
+                    .map(|it| it.full()),
+            );
             for loss in key_losses(&backups).into_iter().filter(|loss| {
                 !options.accept_fewer_keys && !options.accept_loss.iter().any(|name| loss.is_of(name))
             }) {
@@ -81,6 +90,8 @@ pub fn prune(storage: &dyn Storage, options: &PruneOptions) -> Result<Pruned> {
             }
             let is_needed =
                 |chain: &String| kept.contains(chain) || claims.iter().any(|it| it.covers(cluster, chain));
+            let earlier = backups.iter().filter(|(it, _)| !recent.contains(it));
+            doomed.extend(earlier.flat_map(|(it, _)| catalog.runs_of(&it.id)).map(|run| run.id.clone()));
             // Newest first, so that an interruption leaves no backup without those that it builds on.
             doomed
                 .extend(backups.iter().filter(|(it, _)| !is_needed(it.full())).map(|(it, _)| it.id.clone()));
@@ -94,7 +105,10 @@ pub fn prune(storage: &dyn Storage, options: &PruneOptions) -> Result<Pruned> {
     Ok(Pruned {
         removed: gone.iter().map(|it| it.id.clone()).collect(),
         freed_bytes: gone.iter().map(|it| it.stored_bytes).sum(),
-        kept: kept.iter().filter(|it| it.state == BackupState::Complete).count() as u64,
+        kept: kept
+            .iter()
+            .filter(|it| it.state == BackupState::Complete && it.summary.iter().all(|it| it.base().is_none()))
+            .count() as u64,
         warnings,
     })
 }
@@ -189,6 +203,21 @@ impl Retention {
         kept
     }
 
+    /// The backups that a restore to any time of the window needs, with their points.
+    fn window<'a>(self, catalog: &Catalog, backups: &[(&'a Summary, bool)]) -> Vec<&'a Summary> {
+        let last_ms = |it: &Summary| catalog.points_of(&it.id).pop_last().unwrap_or(it.started_ms);
+        let usual_ms = if [self.last, self.hourly, self.daily, self.weekly] == [0; 4] { 0 } else { DAY_MS };
+        let start_ms = backups
+            .first()
+            .map_or(0, |(it, _)| last_ms(it))
+            .saturating_sub(self.window_ms.unwrap_or(usual_ms));
+        let first = backups.iter().position(|(it, is_complete)| *is_complete && it.started_ms <= start_ms);
+        let is_needed = |(at, (it, _)): &(usize, &(&Summary, bool))| {
+            first.is_none_or(|first| *at <= first) || last_ms(it) > start_ms
+        };
+        backups.iter().enumerate().filter(is_needed).map(|(_, (it, _))| *it).collect()
+    }
+
     /// The backups without a readable manifest that are older than the retention and than all chains that stay.
     fn expired_without_manifest(self, catalog: &Catalog, doomed: &[String]) -> Vec<String> {
         let staying = || {
@@ -197,7 +226,8 @@ impl Retention {
         let Some(oldest) = staying().flat_map(Summary::chain).min() else { return Vec::new() };
         let newest_ms = staying().map(|it| it.started_ms).max().unwrap_or(0);
         let days = u64::from(self.daily.max(self.hourly.div_ceil(24))).max(u64::from(self.weekly) * 7);
-        let end = id_time(newest_ms.saturating_sub(days * DAY_MS)).min(oldest.clone());
+        let end = id_time(newest_ms.saturating_sub((days * DAY_MS).max(self.window_ms.unwrap_or(0))))
+            .min(oldest.clone());
         let lost =
             catalog.backups.iter().filter(|it| it.summary.is_none() && it.state != BackupState::Unfinished);
         lost.filter(|it| it.id < end).map(|it| it.id.clone()).collect()

@@ -17,6 +17,8 @@ const DIGEST: u8 = 1;
 const SIBLINGS: u8 = 2;
 const LEADING_ITEMS: u8 = 3;
 const LEADING_STREAM_ITEMS: u8 = 4;
+const VERSION: u8 = 5;
+const VERSION_OF_PAGES: u8 = 6;
 /// The types of a value. A collection is kept as a payload of `DUMP`, which says what type it has.
 const STRING: u8 = 0;
 const COLLECTION: u8 = 1;
@@ -35,6 +37,11 @@ pub(super) enum Content {
     Siblings(Vec<Sibling>),
     /// A part of a large collection. Further parts follow, and then the siblings of the key with the last part.
     LeadingItems(Collection),
+    /// In a run of points: the key's records for the point of this time follow. With `is_pages`, its value is a list of pages.
+    Version {
+        time_ms: u64,
+        is_pages: bool,
+    },
 }
 
 /// Why bytes are no record.
@@ -60,6 +67,10 @@ pub(super) fn encode(out: &mut Vec<u8>, key: &Key, content: &Content) {
     put_bytes(out, key.name());
     match content {
         Content::Deleted => out.put_u8(DELETED),
+        Content::Version { time_ms, is_pages } => {
+            out.put_u8(if *is_pages { VERSION_OF_PAGES } else { VERSION });
+            out.put_u64_le(*time_ms);
+        }
         Content::Digest(digest) => {
             out.put_u8(DIGEST);
             out.put_slice(&digest.0);
@@ -111,6 +122,9 @@ pub(super) fn decode(input: &mut Bytes) -> Result<(Key, Content), BadRecord> {
     let key = Key::new(database, get_bytes(input)?);
     let content = match input.try_get_u8()? {
         DELETED => Content::Deleted,
+        kind @ (VERSION | VERSION_OF_PAGES) => {
+            Content::Version { time_ms: input.try_get_u64_le()?, is_pages: kind != VERSION }
+        }
         DIGEST => Content::Digest(Digest(input.try_get_u128()?.to_be_bytes())),
         LEADING_ITEMS => Content::LeadingItems(get_collection(input)?),
         LEADING_STREAM_ITEMS => Content::LeadingItems(get_stream(input)?),

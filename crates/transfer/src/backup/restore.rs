@@ -1,16 +1,16 @@
 //! Writes a backup into a running cluster. The chain is read to check it, to write it, and to compare it with the result.
 
 use super::{
-    catalog::{Catalog, Choice},
-    contents::lacks_namespace,
+    catalog::Choice,
     destinations::{Destinations, SavedKeyspace},
-    error::{BackupError, Result},
+    error::Result,
     flushes::{self, LastBefore},
-    manifest::{MANIFEST, Manifest, POLICY, Summary},
+    manifest::{POLICY, Summary},
     object::Location,
-    present::{PresentEntries, RestoreMode, are_among},
-    record::Content,
-    stream::{Merge, Part},
+    present::{Comparison, Differences, PresentEntries, RestoreMode, are_among},
+    record_spool::RecordSpool,
+    saved::SavedCluster,
+    stream::Part,
     users::{Applied, Policy, namespaces_in},
     verify::check_objects,
     watch::RestoreWatch,
@@ -39,6 +39,10 @@ pub struct RestoreOptions {
     pub new_name: Option<String>,
     /// What becomes of the keys that are there.
     pub mode: RestoreMode,
+    /// With [`RestoreMode::Merge`]: also deletes the matching keys that the backup lacks.
+    pub delete_extra: bool,
+    /// Only checks the backup, and compares it with the cluster.
+    pub dry_run: bool,
     /// Goes on although keys are evicted to make room.
     pub allow_eviction: bool,
     /// Also restores the users and the settings.
@@ -56,7 +60,7 @@ impl RestoreOptions {
 }
 
 /// What was restored.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Restored {
     /// The backup.
     pub summary: Summary,
@@ -74,8 +78,8 @@ pub struct Restored {
     pub unfit: usize,
     /// The numbers of users and settings that were not asked for.
     pub left_out: (usize, usize),
-    /// The keys that had other values before the writing began. `None`: they were not read.
-    pub overwritten: Option<u64>,
+    /// How the cluster differed before the writing began. `None`: it was not read.
+    pub differences: Option<Differences>,
     /// The last backups before losses of keys.
     pub last_before: Vec<LastBefore>,
 }
@@ -93,34 +97,25 @@ pub fn restore(
     if options.with_users && options.new_name.is_some() {
         return Err("users keep their namespace, so --with-users cannot go with --into".to_owned().into());
     }
-    let backup = Restorable { pace: options.pace.clone(), ..Restorable::open(location, &options.choice)? };
-    let summary = &backup.last().summary;
-    let (json, only) = (backup.policy()?, options.namespace.as_deref());
+    let backup =
+        Restorable { saved: SavedCluster::open(location, &options.choice)?, pace: options.pace.clone() };
+    let (summary, json, only) =
+        (backup.saved.summary(), backup.saved.policy()?, options.namespace.as_deref());
     let saved = namespaces_in(&json)?;
-    if let Some(name) = only.filter(|name| saved.iter().all(|it| it.name != *name)) {
-        return Err(lacks_namespace(location, &backup.catalog, summary, name).into());
-    }
+    only.map(|name| backup.saved.namespace(name)).transpose()?;
     let asked = if cluster.id() == summary.cluster { flushes::ask(cluster, &saved) } else { Vec::new() };
-    let last_before = flushes::last_before_losses(&backup.catalog, summary, asked, &saved, only);
+    let last_before = flushes::last_before_losses(&backup.saved.catalog, summary, asked, &saved, only);
     announce(summary, &last_before);
     let policy = options.with_users.then(|| Policy::decode(&json)).transpose()?;
     let names = only.map(|name| (name, options.new_name.as_deref().unwrap_or(name)));
     let mut destinations = Destinations::new(cluster, saved, names)?;
     policy.iter().try_for_each(|it| it.check_names(cluster, only, progress))?;
-    let resumes = Cell::new(false);
-    let present = |keyspace| {
-        let room_bytes = destinations.room_bytes(keyspace, mode, options.allow_eviction)?;
-        let mut present = destinations.present(keyspace, mode, room_bytes, options.reading());
-        resumes.set(resumes.get() || keyspace.is_none() && present.has_keys());
-        Ok(present)
-    };
-    let differing = backup.check(destinations.keyspaces().collect(), present, progress)?;
-    let overwritten = match mode {
-        RestoreMode::Fill | RestoreMode::Merge => differing,
-        RestoreMode::OnlyMissing => Some(0),
-        RestoreMode::Replace => None,
-    };
-
+    let Survey { differences, extra, resumes } = backup.survey(&destinations, options)?;
+    let (summary, namespaces) = (summary.clone(), destinations.names());
+    let planned = Restored { summary, namespaces, differences, last_before, ..Restored::default() };
+    if options.dry_run {
+        return Ok(planned);
+    }
     progress.begin("writing");
     destinations.create()?;
     let state = if mode == RestoreMode::Replace {
@@ -132,8 +127,9 @@ pub fn restore(
         "The restore is incomplete"
     };
     // Without the id, a repeat could choose a newer backup, even one of the half-filled cluster.
-    let repeat = |error| format!("{error}. {state}: run it again with --id {}", summary.id);
-    let written = backup.write(cluster, &destinations, options, resumes.get()).map_err(repeat)?;
+    let repeat = |error| format!("{error}. {state}: run it again with --id {}", planned.summary.id);
+    let written = backup.write(cluster, &destinations, options, resumes).map_err(repeat)?;
+    extra.iter().try_for_each(|(keyspace, keys)| delete(&destinations, *keyspace, keys)).map_err(repeat)?;
     if mode == RestoreMode::Replace && written.trimmed + written.damaged > 0 {
         return Err(format!("not all keys can be restored. {state}: --into NAME restores the others").into());
     }
@@ -148,17 +144,21 @@ pub fn restore(
     let Applied { users, settings, unfit } =
         applied.map_err(|why| format!("the keys are restored, but {why}"))?.unwrap_or_default();
     Ok(Restored {
-        summary: summary.clone(),
         written,
         has_evicted,
-        namespaces: destinations.names(),
         users,
         settings,
         unfit,
         left_out: left_out(&json, options),
-        overwritten,
-        last_before,
+        ..planned
     })
+}
+
+fn delete(destinations: &Destinations<'_>, keyspace: SavedKeyspace, keys: &RecordSpool) -> Result<()> {
+    let cluster = destinations.cluster_of(keyspace).expect("the namespaces were created");
+    let mut writer = Writer::new(&cluster, WriteOptions::default());
+    keys.iter().try_for_each(|record| Result::Ok(writer.delete(record?.0)?))?;
+    Ok(writer.finish().map(drop)?)
 }
 
 /// The numbers of users and settings that `--with-users` would have restored.
@@ -171,58 +171,52 @@ fn left_out(policy: &[u8], options: &RestoreOptions) -> (usize, usize) {
     }
 }
 
-/// A backup with the manifests of its chain.
-pub(super) struct Restorable<'a> {
-    location: &'a Location,
-    chain: Vec<Manifest>,
-    catalog: Catalog,
-    pace: Pace,
+/// What the cluster holds before a restore writes.
+struct Survey {
+    differences: Option<Differences>,
+    /// The keys to delete.
+    extra: Vec<(SavedKeyspace, RecordSpool)>,
+    /// The sharded keyspace has keys, as after an interrupted run.
+    resumes: bool,
 }
 
-impl<'a> Restorable<'a> {
-    pub(super) fn open(location: &'a Location, choice: &Choice) -> Result<Restorable<'a>> {
-        let catalog = Catalog::read(&*location.storage)?;
-        let id = catalog.choose(choice)?.to_owned();
-        let backup = Restorable {
-            location,
-            chain: Manifest::open_chain(location, &id)?,
-            catalog,
-            pace: Pace::default(),
+/// A backup that is read at a limited speed.
+pub(super) struct Restorable<'a> {
+    pub(super) saved: SavedCluster<'a>,
+    pub(super) pace: Pace,
+}
+
+impl Restorable<'_> {
+    /// Checks all objects, and compares the backup with its destinations.
+    fn survey(&self, destinations: &Destinations<'_>, options: &RestoreOptions) -> Result<Survey> {
+        let RestoreOptions { mode, delete_extra, dry_run, .. } = *options;
+        if delete_extra && self.saved.summary().may_lack_writes() {
+            return Err("the backup may lack writes, so --delete-extra could delete good keys"
+                .to_owned()
+                .into());
+        }
+        let resumes = Cell::new(false);
+        let present = |keyspace| {
+            let room_bytes = destinations.room_bytes(keyspace, mode, options.allow_eviction)?;
+            let mut present = destinations.present(keyspace, (mode, dry_run), room_bytes, options.reading());
+            resumes.set(resumes.get() || keyspace.is_none() && present.has_keys());
+            Ok(present.keeping_extra(delete_extra && !dry_run))
         };
-        // Whoever can write to the storage could have put this backup there.
-        if location.key.is_some() && backup.last().summary.key_id.is_none() {
-            return Err(BackupError::Key(format!(
-                "backup {id} is not encrypted: if that is right, leave out --key-file"
-            )));
+        let is_read = dry_run || matches!(mode, RestoreMode::Fill | RestoreMode::Merge);
+        let (mut differences, mut extra) = (is_read.then(Differences::default), Vec::new());
+        for (keyspace, compared) in
+            self.check(destinations.keyspaces().collect(), present, &options.progress)?
+        {
+            match (compared, &mut differences) {
+                (Err(error), _) if delete_extra || dry_run => return Err(error.into()),
+                (Ok(found), Some(all)) => {
+                    *all += found.differences;
+                    extra.extend(found.extra.map(|keys| (keyspace, keys)));
+                }
+                _ => differences = None,
+            }
         }
-        Ok(backup)
-    }
-
-    fn last(&self) -> &Manifest {
-        self.chain.last().expect("a chain ends with the chosen backup")
-    }
-
-    fn policy(&self) -> Result<Vec<u8>> {
-        self.last().objects(self.location).read(POLICY, &self.last().policy)
-    }
-
-    /// Visits the entries in the order of their keys.
-    pub(super) fn each(&self, progress: &Progress, mut visit: impl FnMut(Entry) -> Result<()>) -> Result<()> {
-        let (mut data, mut keys) = (Merge::new(self.location, &self.chain, Part::Data)?, 0);
-        while let Some((key, Content::Siblings(siblings))) = data.next_record()? {
-            let entry = Entry { key, siblings };
-            self.pace.take(entry.bytes());
-            visit(entry)?;
-            keys += 1;
-            progress.set_share(keys, self.last().summary.keys);
-        }
-        match keys == self.last().summary.keys {
-            true => Ok(()),
-            false => Err(self
-                .last()
-                .objects(self.location)
-                .damaged(MANIFEST, "names another number of keys than its chain has")),
-        }
+        Ok(Survey { differences, extra, resumes: resumes.get() })
     }
 
     /// Visits the entries with the state of their keyspace, or with `None` if that is not `wanted`. Each wanted keyspace is opened and
@@ -237,15 +231,18 @@ impl<'a> Restorable<'a> {
         pause: impl Fn(&mut T) -> Result<()>,
         mut close: impl FnMut(T) -> Result<()>,
     ) -> Result<()> {
-        let mut unseen: BTreeSet<_> = namespaces_in(&self.policy()?)?.iter().map(|it| it.place).collect();
+        let mut unseen: BTreeSet<_> =
+            namespaces_in(&self.saved.policy()?)?.iter().map(|it| it.place).collect();
         let (mut sharded, mut current, mut state) = (wanted.take(&None).map(&open).transpose()?, None, None);
-        self.each(progress, |entry| {
+        self.saved.entries(progress)?.try_for_each(|entry| {
+            let entry = entry.inspect(|it| self.pace.take(it.bytes()))?;
             let Some(namespace) = entry.key.namespace() else { return visit(sharded.as_mut(), entry) };
             if current.replace(namespace) != Some(namespace) {
                 if !unseen.remove(&namespace) {
                     return Err(self
+                        .saved
                         .last()
-                        .objects(self.location)
+                        .objects(self.saved.location)
                         .damaged(POLICY, "lacks the namespace of a key"));
                 }
                 state.take().map(&mut close).transpose()?;
@@ -340,7 +337,7 @@ impl<'a> Restorable<'a> {
         options.progress.begin("checking");
         let (mut keys, mut bytes, offset_ms) = (refused.keys, refused.bytes, cluster.clock_offset_ms());
         let pattern = options.pattern.clone().map(Pattern::new);
-        let open = |it| Ok(destinations.present(it, RestoreMode::Merge, None, options.reading()));
+        let open = |it| Ok(destinations.present(it, (RestoreMode::Merge, false), None, options.reading()));
         let compare = |present: Option<&mut PresentEntries>, entry: Entry| {
             options.progress.add(1, entry.bytes() as u64);
             let is_wanted = pattern.as_ref().is_none_or(|it| it.matches(entry.key.name()));
@@ -367,28 +364,31 @@ impl<'a> Restorable<'a> {
         Ok(())
     }
 
-    /// Checks all objects, and compares the `compared` keyspaces with their destinations. Returns the sum of [`PresentEntries::finish`].
+    /// Checks all objects, and compares the `compared` keyspaces with their destinations.
     pub(super) fn check(
         &self,
         compared: BTreeSet<SavedKeyspace>,
         present: impl Fn(SavedKeyspace) -> Result<PresentEntries>,
         progress: &Progress,
-    ) -> Result<Option<u64>> {
+    ) -> Result<Vec<(SavedKeyspace, crate::Result<Comparison>)>> {
         progress.begin("checking");
-        let mut overwritten = Vec::new();
-        let finish = |present: PresentEntries| present.finish().map(|keys| overwritten.push(keys));
-        let compare = |present: Option<&mut PresentEntries>, entry: Entry| {
-            progress.add(1, entry.bytes() as u64);
-            present.map_or(Ok(()), |present| present.compare(entry))
+        let mut results = Vec::new();
+        let open = |keyspace| Ok((keyspace, present(keyspace)?));
+        let finish = |(keyspace, present): (_, PresentEntries)| {
+            present.finish().map(|it| results.push((keyspace, it)))
         };
-        self.each_by_keyspace(compared, progress, present, compare, |_| Ok(()), finish)?;
-        for manifest in &self.chain {
+        let compare = |present: Option<&mut (_, PresentEntries)>, entry: Entry| {
+            progress.add(1, entry.bytes() as u64);
+            present.map_or(Ok(()), |(_, present)| present.compare(entry))
+        };
+        self.each_by_keyspace(compared, progress, open, compare, |_| Ok(()), finish)?;
+        for manifest in &self.saved.chain {
             if let Some(damage) =
-                check_objects(self.location, manifest, &[Part::Index], &mut |_, _| ())?.pop()
+                check_objects(self.saved.location, manifest, &[Part::Index], &mut |_, _| ())?.pop()
             {
                 return Err(damage);
             }
         }
-        Ok(overwritten.into_iter().sum())
+        Ok(results)
     }
 }

@@ -3,7 +3,7 @@
 
 use super::{
     error::{BackupError, Result},
-    manifest::{MANIFEST, Manifest},
+    manifest::Manifest,
     object::{CONTENT_BYTES, Location, ObjectFacts, Objects, SealedObject},
     record::{self, BadRecord, Content},
 };
@@ -155,6 +155,24 @@ impl<'a> ObjectRecords<'a> {
     }
 }
 
+/// The next record, with the whole collection if that comes in parts.
+pub(super) fn join_parts(
+    mut next: impl FnMut() -> Result<Option<(Key, Content)>>,
+) -> Result<Option<(Key, Content)>> {
+    let mut parts = PartJoiner::default();
+    let joined = loop {
+        match next()? {
+            Some((_, Content::LeadingItems(part))) => parts.push(part),
+            record if parts.is_empty() => return Ok(record),
+            Some((key, Content::Siblings(mut siblings))) => {
+                break parts.prepend_to(&mut siblings)?.then_some((key, Content::Siblings(siblings)));
+            }
+            _ => break None,
+        }
+    };
+    joined.map(Some).ok_or_else(|| BackupError::Damaged("the backup has an incomplete collection".to_owned()))
+}
+
 /// The position in one backup's stream.
 struct Cursor<'a> {
     objects: Objects<'a>,
@@ -167,24 +185,6 @@ struct Cursor<'a> {
 }
 
 impl Cursor<'_> {
-    /// Returns the head's key with its whole collection.
-    fn take_key(&mut self) -> Result<Option<(Key, Content)>> {
-        let mut parts = PartJoiner::default();
-        let joined = loop {
-            match self.advance()? {
-                Some((_, Content::LeadingItems(part))) => parts.push(part),
-                record if parts.is_empty() => return Ok(record),
-                Some((key, Content::Siblings(mut siblings))) => {
-                    break parts.prepend_to(&mut siblings)?.then_some((key, Content::Siblings(siblings)));
-                }
-                _ => break None,
-            }
-        };
-        joined
-            .map(Some)
-            .ok_or_else(|| self.objects.damaged(MANIFEST, "names data with an incomplete collection"))
-    }
-
     /// Returns the head, and reads the next one.
     fn advance(&mut self) -> Result<Option<(Key, Content)>> {
         loop {
@@ -192,8 +192,8 @@ impl Cursor<'_> {
                 && let Some(next) = current.next_record()?
             {
                 let is_in_order = self.head.as_ref().is_none_or(|head| match head {
-                    (key, Content::LeadingItems(_)) => *key == next.0,
-                    (key, _) => *key < next.0,
+                    (key, Content::LeadingItems(_) | Content::Version { .. }) => *key == next.0,
+                    (key, _) => *key < next.0 || *key == next.0 && matches!(next.1, Content::Version { .. }),
                 });
                 return if is_in_order { Ok(self.head.replace(next)) } else { Err(current.malformed()) };
             }
@@ -228,6 +228,13 @@ impl<'a> Merge<'a> {
         chain.iter().map(cursor).collect::<Result<_>>().map(Merge)
     }
 
+    /// Leaves no record out. Those of one key come in the order of their streams, and each with the number of its stream.
+    pub(super) fn next_of_all(&mut self) -> Result<Option<(usize, Key, Content)>> {
+        let heads = self.0.iter().enumerate().filter_map(|(at, cursor)| Some((&cursor.head.as_ref()?.0, at)));
+        let Some((_, at)) = heads.min() else { return Ok(None) };
+        Ok(self.0[at].advance()?.map(|(key, content)| (at, key, content)))
+    }
+
     pub(super) fn next_record(&mut self) -> Result<Option<(Key, Content)>> {
         loop {
             let keys = self.0.iter().filter_map(|cursor| Some(&cursor.head.as_ref()?.0));
@@ -236,7 +243,7 @@ impl<'a> Merge<'a> {
             for cursor in self.0.iter_mut().rev() {
                 while cursor.head.as_ref().is_some_and(|(key, _)| *key == first) {
                     match newest {
-                        None => newest = cursor.take_key()?,
+                        None => newest = join_parts(|| cursor.advance())?,
                         Some(_) => drop(cursor.advance()?),
                     }
                 }

@@ -66,7 +66,7 @@ impl Model {
     }
 
     fn back_up(&self, location: &Location, full: bool, time_ms: u64) -> Result<Created> {
-        create(self, location, &BackupOptions { full, ..BackupOptions::default() }, time_ms)
+        create(self, location, &BackupOptions { full, ..BackupOptions::default() }, (time_ms, 0))
     }
 }
 
@@ -87,7 +87,12 @@ impl Origin for Model {
         Vec::new()
     }
 
-    fn entries(&self, _: &[crate::namespaces::NamespaceDefinition]) -> Box<dyn EntrySource> {
+    fn entries(
+        &self,
+        _: &[crate::namespaces::NamespaceDefinition],
+        _: crate::reader::ReadMark,
+        _: bool,
+    ) -> Box<dyn EntrySource> {
         self.meanwhile.iter().for_each(|act| act());
         Box::new(ModelSource(self.entries.clone(), self.vanishing.clone()))
     }
@@ -112,13 +117,9 @@ fn at(folder: &Path, secret: Option<&str>) -> Location {
 }
 
 fn restored(location: &Location, choice: &Choice) -> Result<Vec<Entry>> {
-    let (backup, mut entries) = (Restorable::open(location, choice)?, Vec::new());
+    let backup = Restorable { saved: SavedCluster::open(location, choice)?, pace: Default::default() };
     backup.check([].into(), |_| unreachable!("nothing is compared"), &Progress::default())?;
-    backup.each(&Progress::default(), |entry| {
-        entries.push(entry);
-        Ok(())
-    })?;
-    Ok(entries)
+    backup.saved.entries(&Progress::default())?.collect()
 }
 
 fn newest(location: &Location) -> Result<Vec<Entry>> {
@@ -274,7 +275,10 @@ fn only_a_cluster_with_a_part_of_the_backup_is_not_refused() {
     let folder = tempdir().unwrap();
     let (location, model) = (at(folder.path(), None), Model::new("a", 40));
     model.back_up(&location, false, 1).unwrap();
-    let backup = Restorable::open(&location, &Choice::default()).unwrap();
+    let backup = Restorable {
+        saved: SavedCluster::open(&location, &Choice::default()).unwrap(),
+        pace: Default::default(),
+    };
     let passes = |cluster: &Model| {
         let present = |_| {
             Ok(present::PresentEntries::new(
@@ -423,7 +427,7 @@ fn the_manifest_keeps_a_warning_of_missing_writes_but_none_that_names_a_key() {
     let (location, options) = (at(folder.path(), None), BackupOptions::default());
     (0..2_000).for_each(|_| options.progress.warn("key secret may be missing".into()));
     options.progress.warn_of_gap("writes may be missing".into());
-    let id = create(&Model::new("a", 1), &location, &options, 1).unwrap().summary.id;
+    let id = create(&Model::new("a", 1), &location, &options, (1, 0)).unwrap().summary.id;
     assert_eq!(Manifest::open(&location, &id).unwrap().summary.warnings, ["writes may be missing"]);
 }
 

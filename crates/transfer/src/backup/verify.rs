@@ -41,11 +41,22 @@ pub fn verify(location: &Location, id: Option<&str>, progress: &Progress) -> Res
     };
     let mut verdicts = Vec::new();
     for listing in &backups {
-        let problems = match Manifest::open(location, &listing.id) {
+        let mut problems = match Manifest::open(location, &listing.id) {
             Ok(manifest) => check_objects(location, &manifest, &Part::ALL, &mut advance)?,
             Err(error @ BackupError::Failed(_)) => return Err(error),
             Err(error) => vec![error],
         };
+        if let Some(run) = &listing.summary
+            && let Some(base) = run.base()
+        {
+            problems.extend(catalog.way_to(base, run.started_ms).err());
+            // A continuous backup may have merged it meanwhile.
+            if !problems.is_empty()
+                && Catalog::read(&*location.storage)?.runs_of(base).all(|it| it.id != run.id)
+            {
+                problems.clear();
+            }
+        }
         let encrypted = listing.summary.as_ref().is_some_and(|summary| summary.key_id.is_some());
         verdicts.push(Verdict {
             id: listing.id.clone(),
@@ -81,12 +92,15 @@ pub(super) fn check_objects(
         }
     };
     note(objects.read(POLICY, &manifest.policy).map(drop))?;
+    note(manifest.read_mark(location).map(drop))?;
     for part in parts {
         for (number, facts) in part.of(manifest).iter().enumerate() {
             let read = ObjectRecords::read(objects, *part, number, facts).and_then(|mut records| {
                 let mut keys = 0;
                 while let Some((_, content)) = records.next_record()? {
-                    keys += u64::from(*part == Part::Data && !matches!(content, Content::LeadingItems(_)));
+                    keys += u64::from(
+                        *part == Part::Data && matches!(content, Content::Siblings(_) | Content::Deleted),
+                    );
                 }
                 advance(keys, facts.bytes);
                 Ok(())

@@ -5,7 +5,7 @@ use crate::{
     Cluster, Entry, Key, Progress, Reader, Result, Sibling, Value, bail,
     entry::Quoted,
     err,
-    lines::write_bytes,
+    lines::write_key,
     reader::ReadOptions,
     redis::{RedisSource, SourceBatch, SourceKey, session::SourceSession},
 };
@@ -38,8 +38,7 @@ impl DifferentKey {
 
     /// Writes a JSON object, with the name as in an export.
     pub fn write_json(&self, out: &mut impl io::Write) -> io::Result<()> {
-        write!(out, "{{\"db\":{},", self.key.database)?;
-        write_bytes(out, "key", &self.key.name)?;
+        write_key(out, self.key.database, &self.key.name)?;
         write!(
             out,
             ",\"reason\":\"{}\",\"message\":{}}}",

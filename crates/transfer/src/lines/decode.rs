@@ -1,9 +1,7 @@
 //! Parses one line, and checks it against the limits of a cluster.
 
 use super::{
-    BASE64, PartNumber, TargetDatabase, VERSION, cause,
-    collection::parse_collection,
-    stream::{StreamFields, StreamParser},
+    BASE64, PartNumber, TargetDatabase, VERSION, cause, collection::parse_collection, stream::StreamParser,
 };
 use crate::{
     Entry, Key, Kind, Sibling, Value,
@@ -37,7 +35,7 @@ struct LineFields {
     type_name: Option<String>,
     value: Option<UnparsedJson>,
     value_base64: Option<UnparsedJson>,
-    stream: Option<StreamFields>,
+    stream: Option<clockwise_commands::line::StreamFields>,
     kind: Option<String>,
     expires_at_ms: Option<Number>,
     siblings: Option<SiblingList>,

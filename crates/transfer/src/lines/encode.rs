@@ -1,16 +1,15 @@
 //! Writes an entry as one line, or as several if no reader takes its collection in one.
 
-use super::{PartNumber, VERSION, stream::write_stream};
+use super::PartNumber;
 use crate::{
-    Entry, Kind, Sibling, Value,
+    Entry, Sibling, Value,
     parts::{divide, first_collection},
     spooled::{regroup, sorted},
 };
-use base64::{Engine, engine::general_purpose::STANDARD};
-use clockwise_admin::view::is_text;
 use clockwise_commands::{
-    collection::{Item, ItemOrder, Score, ValueType},
+    collection::{ItemOrder, ValueType},
     limits::{UNDIVIDED_BYTES, WHOLE_BYTES},
+    line::{self, Coding, ItemWriter},
 };
 use std::io::{self, Write};
 
@@ -46,96 +45,48 @@ pub(super) fn write_parts(out: &mut impl Write, mut entry: Entry, part_bytes: us
     write_line(out, &entry, Some(number))
 }
 
-fn write_line(out: &mut impl Write, entry: &Entry, number: Option<PartNumber>) -> io::Result<()> {
-    write!(out, "{{\"v\":{VERSION},\"db\":{},", entry.key.database())?;
-    write_bytes(out, "key", entry.key.name())?;
+fn write_line(output: &mut impl Write, entry: &Entry, number: Option<PartNumber>) -> io::Result<()> {
+    let out = &mut Vec::with_capacity(entry.bytes().min(UNDIVIDED_BYTES) + 128);
+    line::put_start(out, entry.key.database());
+    line::put_field(out, "key", entry.key.name());
     if let Some(PartNumber { part, parts }) = number {
         write!(out, ",\"part\":{part},\"parts\":{parts}")?;
     }
-    if let [only] = &entry.siblings[..] {
-        out.write_all(b",")?;
-        write_sibling(out, only)?;
-    } else {
-        out.write_all(b",\"siblings\":[")?;
-        for (at, sibling) in entry.siblings.iter().enumerate() {
-            out.write_all(if at == 0 { b"{" } else { b",{" })?;
-            write_sibling(out, sibling)?;
-            out.write_all(b"}")?;
+    line::put_siblings(out, &entry.siblings, |out, Sibling { value, kind, expires_ms }| {
+        line::put_type(out, value.kind());
+        match value {
+            Value::String(bytes) => line::put_field(out, "value", bytes),
+            collection => write_collection(out, output, collection)?,
         }
-        out.write_all(b"]")?;
-    }
-    out.write_all(b"}\n")
+        line::put_attributes(out, *kind, *expires_ms);
+        io::Result::Ok(())
+    })?;
+    out.extend(b"}\n");
+    output.write_all(out)
 }
 
-fn write_sibling(out: &mut impl Write, sibling: &Sibling) -> io::Result<()> {
-    write_texts(out, &["\"type\":\"", sibling.value.type_name(), "\","])?;
-    match &sibling.value {
-        Value::String(bytes) => write_bytes(out, "value", bytes)?,
-        collection => write_collection(out, collection)?,
+/// The line so far goes to `output` after each block, because a collection may be larger than the memory.
+fn write_collection(out: &mut Vec<u8>, output: &mut impl Write, collection: &Value) -> io::Result<()> {
+    let state = collection.stream_state().map_err(io::Error::other)?;
+    let mut blocks = collection.blocks();
+    let coding =
+        blocks.try_fold(Coding::of_state(state.as_ref()), |all, block| block.map(|it| all.and_items(&it)));
+    let mut items = ItemWriter::begin(out, collection.kind(), coding.map_err(io::Error::other)?);
+    for block in collection.blocks() {
+        items.put(out, &block.map_err(io::Error::other)?);
+        output.write_all(out.drain(..).as_slice())?;
     }
-    if sibling.kind == Kind::Causal {
-        out.write_all(b",\"kind\":\"causal\"")?;
-    }
-    sibling.expires_ms.map_or(Ok(()), |at_ms| write!(out, ",\"expires_at_ms\":{at_ms}"))
-}
-
-/// Writes `"value":…`, or `"value_base64":…` with all strings in base64 if one of them is no text.
-fn write_collection(out: &mut impl Write, collection: &Value) -> io::Result<()> {
-    if let Some(state) = collection.stream_state().map_err(io::Error::other)? {
-        return write_stream(out, collection, &state);
-    }
-    let kind = collection.kind();
-    let is_hash = kind == ValueType::Hash;
-    let blocks = || collection.blocks().map(|block| block.map_err(io::Error::other));
-    let (mut as_text, mut separator) = (true, "");
-    for block in blocks() {
-        as_text = as_text && block?.iter().all(|item| is_text(item.key) && (!is_hash || is_text(item.value)));
-    }
-    write!(out, "\"value{}\":{}", if as_text { "" } else { "_base64" }, if is_hash { '{' } else { '[' })?;
-    for block in blocks() {
-        for item in &block? {
-            out.write_all(std::mem::replace(&mut separator, ",").as_bytes())?;
-            write_item(out, kind, item, as_text)?;
-        }
-    }
-    out.write_all(if is_hash { b"}" } else { b"]" })
-}
-
-fn write_item(out: &mut impl Write, kind: ValueType, item: Item<'_>, as_text: bool) -> io::Result<()> {
-    if kind == ValueType::SortedSet {
-        out.write_all(b"{\"member\":")?;
-    }
-    write_string(out, item.key, as_text)?;
-    if kind == ValueType::Hash {
-        out.write_all(b":")?;
-        write_string(out, item.value, as_text)?;
-    } else if kind == ValueType::SortedSet {
-        // JSON has no infinite numbers.
-        let quote = if item.score().is_finite() { "" } else { "\"" };
-        write!(out, ",\"score\":{quote}{}{quote}}}", Score::text(item.score()))?;
-    }
+    items.end(out, state.as_ref());
     Ok(())
 }
 
-/// Writes `"name":"text"`, or `"name_base64":"…"` for other bytes.
-pub(crate) fn write_bytes(out: &mut impl Write, name: &str, bytes: &[u8]) -> io::Result<()> {
-    let as_text = is_text(bytes);
-    write_texts(out, &["\"", name, if as_text { "\":" } else { "_base64\":" }])?;
-    write_string(out, bytes, as_text)
-}
-
-/// Writes a JSON string: the text itself, or base64.
-fn write_string(out: &mut impl Write, bytes: &[u8], as_text: bool) -> io::Result<()> {
-    // Without an early end, the compiler tests many bytes at a time.
-    let needs_escapes = || bytes.iter().fold(false, |found, it| found | matches!(it, ..b' ' | b'"' | b'\\'));
-    match as_text {
-        true if !needs_escapes() => [b"\"", bytes, b"\""].into_iter().try_for_each(|it| out.write_all(it)),
-        true => Ok(serde_json::to_writer(out, std::str::from_utf8(bytes).map_err(io::Error::other)?)?),
-        false => write!(out, "\"{}\"", STANDARD.encode(bytes)),
-    }
-}
-
-/// Like `write!`, which takes several times as long.
-fn write_texts(out: &mut impl Write, texts: &[&str]) -> io::Result<()> {
-    texts.iter().try_for_each(|text| out.write_all(text.as_bytes()))
+/// Begins a JSON object with the database and the name of a key.
+pub(crate) fn write_key(
+    out: &mut impl Write,
+    database: impl std::fmt::Display,
+    name: &[u8],
+) -> io::Result<()> {
+    let mut start = format!("{{\"db\":{database},").into_bytes();
+    line::put_field(&mut start, "key", name);
+    out.write_all(&start)
 }

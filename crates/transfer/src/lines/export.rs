@@ -1,7 +1,7 @@
 //! Writes a stream of entries as lines, which other cores format.
 
 use super::encode::write_entry;
-use crate::{Digest, Entry, jobs::OrderedJobs, reader::Stream};
+use crate::{Entry, jobs::OrderedJobs};
 use std::{
     error::Error,
     io::{self, BufWriter, Write},
@@ -16,14 +16,14 @@ const LINE_OVERHEAD_BYTES: usize = 64;
 /// Writes and flushes the lines of all entries. Returns their number, and the bytes of their names and values. An error of `output`
 /// is an [`io::Error`].
 pub fn write_all(
-    entries: Stream<(Entry, Digest)>,
+    entries: &mut dyn Iterator<Item = Result<Entry, Box<dyn Error>>>,
     output: &mut dyn Write,
 ) -> Result<(u64, u64), Box<dyn Error>> {
     let mut lines = LineWriter { output, jobs: OrderedJobs::new(), next: Vec::new(), next_bytes: 0 };
     let (mut keys, mut bytes) = (0, 0);
     for read in entries {
         // Without the earlier lines, a pipe could end as an empty export does.
-        let (entry, _) = read.inspect_err(|_| drop(lines.write_pending()))?;
+        let entry = read.inspect_err(|_| drop(lines.write_pending()))?;
         (keys, bytes) = (keys + 1, bytes + entry.bytes() as u64);
         lines.push(entry)?;
     }

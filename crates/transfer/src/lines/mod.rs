@@ -16,8 +16,8 @@ mod utf8;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use encode::write_bytes;
 pub use encode::write_entry;
+pub(crate) use encode::write_key;
 pub use export::write_all;
 pub use output::LineOutput;
 pub(crate) use utf8::Utf8Reader;
@@ -32,7 +32,7 @@ use split::LineSplitter;
 use std::io::Read;
 
 /// The version of the format.
-const VERSION: u64 = 1;
+const VERSION: u64 = clockwise_commands::line::VERSION as u64;
 /// Reads base64 with or without padding.
 const BASE64: GeneralPurpose = GeneralPurpose::new(
     &alphabet::STANDARD,

@@ -4,137 +4,41 @@ use super::{BASE64, cause};
 use crate::{Value, parts::PartJoiner};
 use base64::Engine;
 use bytes::Bytes;
-use clockwise_admin::view::is_text;
 use clockwise_commands::{
     collection::Collection,
     limits::WHOLE_BYTES,
+    line::{ConsumerFields, GroupFields, PendingFields, StreamFields},
     stream_form::{
         ConsumerTimes, GroupPosition, GroupState, PendingEntry, StreamBuilder, StreamEntry, StreamHead,
         StreamId, StreamState,
     },
 };
-use serde::{Deserialize, Serialize};
-use std::{
-    collections::BTreeMap,
-    fmt::Display,
-    io::{self, Write},
-};
+use serde::Deserialize;
+use std::{collections::BTreeMap, fmt::Display};
 
-#[derive(Serialize, Deserialize)]
+#[derive(Deserialize)]
 #[serde(deny_unknown_fields, expecting = r#"an object such as {"id":"1-0","fields":["field","value"]}"#)]
 struct EntryFields {
     id: String,
     fields: Vec<String>,
 }
 
-/// The field `stream`.
-#[derive(Serialize, Deserialize, Default, PartialEq)]
-#[serde(deny_unknown_fields, default)]
-pub(super) struct StreamFields {
-    last_id: Option<String>,
-    max_deleted_id: Option<String>,
-    entries_added: u64,
-    groups: Vec<GroupFields>,
-}
-
-#[derive(Serialize, Deserialize, PartialEq)]
-#[serde(deny_unknown_fields)]
-struct GroupFields {
-    name: String,
-    last_id: String,
-    entries_read: Option<u64>,
-    #[serde(default)]
-    consumers: Vec<ConsumerFields>,
-    #[serde(default)]
-    pending: Vec<PendingFields>,
-}
-
-#[derive(Serialize, Deserialize, PartialEq)]
-#[serde(deny_unknown_fields)]
-struct ConsumerFields {
-    name: String,
-    seen_ms: u64,
-    active_ms: Option<u64>,
-}
-
-#[derive(Serialize, Deserialize, PartialEq)]
-#[serde(deny_unknown_fields)]
-struct PendingFields {
-    id: String,
-    consumer: String,
-    delivered_ms: u64,
-    deliveries: u64,
-}
-
 fn entries(items: &Collection) -> impl Iterator<Item = StreamEntry<'_>> {
     items.iter().map_while(StreamEntry::of)
 }
 
-/// Writes the value and the field `stream`. All strings and names are in base64 if one of them is no text.
-pub(super) fn write_stream(out: &mut impl Write, stream: &Value, state: &StreamState) -> io::Result<()> {
-    let blocks = || stream.blocks().map(|block| block.map_err(io::Error::other));
-    let mut names = state.groups.iter().flat_map(|(name, group)| group.consumers.keys().chain([name]));
-    let (mut as_text, mut separator) = (names.all(|name| is_text(name)), "");
-    for block in blocks() {
-        as_text = as_text && entries(&block?).flat_map(StreamEntry::strings).all(is_text);
-    }
-    let string = |bytes: &[u8]| {
-        if as_text { String::from_utf8_lossy(bytes).into_owned() } else { BASE64.encode(bytes) }
-    };
-    write!(out, "\"value{}\":[", if as_text { "" } else { "_base64" })?;
-    for block in blocks() {
-        for entry in entries(&block?) {
-            out.write_all(std::mem::replace(&mut separator, ",").as_bytes())?;
-            let fields =
-                EntryFields { id: entry.id.to_string(), fields: entry.strings().map(string).collect() };
-            serde_json::to_writer(&mut *out, &fields)?;
-        }
-    }
-    let fields = StreamFields {
-        last_id: Some(state.head.last_id.to_string()),
-        max_deleted_id: Some(state.head.max_deleted_id.to_string()),
-        entries_added: state.head.entries_added,
-        groups: state.groups.iter().map(|(name, group)| GroupFields::of(name, group, string)).collect(),
-    };
-    out.write_all(b"],\"stream\":")?;
-    Ok(serde_json::to_writer(out, &fields)?)
-}
-
-impl GroupFields {
-    fn of(name: &[u8], group: &GroupState, string: impl Fn(&[u8]) -> String) -> GroupFields {
-        let consumers = group.consumers.iter().map(|(name, it)| ConsumerFields {
-            name: string(name),
-            seen_ms: it.seen_ms,
-            active_ms: it.active_ms,
-        });
-        let pending = group.pending.iter().map(|(id, it)| PendingFields {
-            id: id.to_string(),
-            consumer: string(&it.consumer),
-            delivered_ms: it.delivered_ms,
-            deliveries: it.deliveries,
-        });
-        GroupFields {
-            name: string(name),
-            last_id: group.position.last_id.to_string(),
-            entries_read: group.position.entries_read,
-            consumers: consumers.collect(),
-            pending: pending.collect(),
-        }
-    }
-
-    fn parse(self, is_base64: bool) -> Result<(Bytes, GroupState), String> {
-        let consumers = unique(self.consumers, |ConsumerFields { name, seen_ms, active_ms }| {
-            Ok((parse_string(name, is_base64)?, ConsumerTimes { seen_ms, active_ms }))
-        })?;
-        let pending = unique(self.pending, |PendingFields { id, consumer, delivered_ms, deliveries }| {
-            Ok((
-                parse_id(&id)?,
-                PendingEntry { consumer: parse_string(consumer, is_base64)?, delivered_ms, deliveries },
-            ))
-        })?;
-        let position = GroupPosition { last_id: parse_id(&self.last_id)?, entries_read: self.entries_read };
-        Ok((parse_string(self.name, is_base64)?, GroupState { position, consumers, pending }))
-    }
+fn parse_group(group: GroupFields, is_base64: bool) -> Result<(Bytes, GroupState), String> {
+    let consumers = unique(group.consumers, |ConsumerFields { name, seen_ms, active_ms }| {
+        Ok((parse_string(name, is_base64)?, ConsumerTimes { seen_ms, active_ms }))
+    })?;
+    let pending = unique(group.pending, |PendingFields { id, consumer, delivered_ms, deliveries }| {
+        Ok((
+            parse_id(&id)?,
+            PendingEntry { consumer: parse_string(consumer, is_base64)?, delivered_ms, deliveries },
+        ))
+    })?;
+    let position = GroupPosition { last_id: parse_id(&group.last_id)?, entries_read: group.entries_read };
+    Ok((parse_string(group.name, is_base64)?, GroupState { position, consumers, pending }))
 }
 
 /// Makes a stream of the arrays in which its entries come.
@@ -179,7 +83,10 @@ impl StreamParser {
             max_deleted_id: id_or(fields.max_deleted_id, StreamId::default())?,
             entries_added: fields.entries_added,
         };
-        self.finish_with(StreamState { head, groups: unique(fields.groups, |it| it.parse(is_base64))? })
+        self.finish_with(StreamState {
+            head,
+            groups: unique(fields.groups, |it| parse_group(it, is_base64))?,
+        })
     }
 
     /// Ends with the stream in the rest of a long line.

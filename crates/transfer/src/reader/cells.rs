@@ -4,6 +4,7 @@ use super::{
     ALL, ReadOptions,
     baseline::{Baseline, EntrySource, ReadEntry},
     by_key::KeyByKey,
+    changes::{ChangePlan, ReadMark, ReadMoment},
     hints,
     listing::Listing,
     moment::take_together,
@@ -83,6 +84,10 @@ pub(super) struct CellScan {
     /// The reason for the warning that a separate snapshot deserves. `None`: no warning is due.
     why_separate: Option<String>,
     share: ListedShare,
+    /// See [`Reader::source`](super::Reader::source).
+    earlier: Option<(ReadMark, bool)>,
+    /// Only with `earlier`, and while all entries are of that moment.
+    marked: Option<(ReadMoment, ReadMark)>,
     by_key: Option<KeyByKey>,
     ready: VecDeque<ReadEntry>,
     wait_ms: u64,
@@ -98,6 +103,7 @@ impl CellScan {
         options: ReadOptions,
         wanted: WantedDatabases,
         all: Range<u16>,
+        earlier: Option<(ReadMark, bool)>,
     ) -> CellScan {
         let (after, snapshot, by_key, ready, has_begun) = Default::default();
         let (next_rank, wait_ms, retry) = (all.start, FIRST_WAIT_MS, Retry::new(&cluster, &options.progress));
@@ -112,6 +118,8 @@ impl CellScan {
             joint: BTreeMap::new(),
             committed: None,
             why_separate: None,
+            earlier,
+            marked: None,
             share: ListedShare::default(),
             by_key,
             ready,
@@ -158,16 +166,23 @@ impl CellScan {
     /// False: all members are wanted, and one is lacking.
     fn try_joint_snapshots(&mut self, wait_ms: u64, wants_all: bool) -> Result<bool, Setback> {
         let cells = Vec::from_iter((0..CELLS).filter_map(Slot::new));
-        let taken = take_together(&self.cluster.outside(), &self.options.progress, &cells, wait_ms)?;
+        let mark = self.earlier.as_ref().map(|(mark, _)| mark);
+        let (taken, time_ms) =
+            take_together(&self.cluster.outside(), &self.options.progress, &cells, wait_ms, mark)?;
         if wants_all && taken.iter().any(|(_, sources, _)| sources.lacks_member) {
             return Ok(false);
         }
         let (mut joint, mut committed) = (BTreeMap::new(), Committed::default());
+        let namespaces = self.wanted.keyspaces.iter().flatten().copied();
+        let mut plan = self.earlier.as_ref().map(|it| ChangePlan::new(it, namespaces, time_ms));
         for (cell, (session, sources, server)) in (0..CELLS).zip(taken) {
             let mut snapshot = SnapshotReader::new(session, sources, Slot::of_cell(cell).collect(), None)
                 .map_err(|why| Setback::at(&server, lost(why)))?;
             if self.needs_all_owners {
                 snapshot.join_all_owners();
+            }
+            if let Some(plan) = &mut plan {
+                plan.narrow(cell, &mut snapshot).map_err(|error| Setback::at(&server, error))?;
             }
             if !committed.add(&mut snapshot).map_err(|why| Setback::at(&server, lost(why)))? {
                 return Err(err!(Unavailable, "a RENAME of an older release is not finished yet").into());
@@ -175,6 +190,7 @@ impl CellScan {
             joint.insert(cell, (snapshot, server));
         }
         (self.joint, self.committed) = (joint, Some(Arc::new(committed)));
+        self.marked = plan.map(|it| (it.moment, it.next));
         Ok(true)
     }
 
@@ -239,6 +255,7 @@ impl CellScan {
             WindowEnd::Complete => (end, None),
         };
         self.snapshot = if self.next_rank < end { Some((snapshot, server)) } else { None };
+        self.marked.iter_mut().for_each(|(_, next)| next.doubtful.extend(window.locked.iter().cloned()));
         self.ready = window.entries.into();
         Ok(())
     }
@@ -246,6 +263,10 @@ impl CellScan {
     /// Prepares another attempt, or goes on without a snapshot.
     fn recover(&mut self, setback: Setback, baseline: &dyn Baseline) -> Result<()> {
         let cause = setback.error.clone();
+        // A further snapshot would not tell what has changed.
+        if self.marked.take().is_some_and(|(moment, _)| !moment.is_whole()) {
+            return Err(cause);
+        }
         let (why, end) = match why_no_snapshots(&cause) {
             Some(why) => (why, self.all.end),
             _ if !setback.may_pass() => return Err(setback.error),
@@ -291,12 +312,23 @@ impl CellScan {
 }
 
 impl EntrySource for CellScan {
-    fn next_entry(&mut self, baseline: &mut dyn Baseline) -> Result<Option<ReadEntry>> {
+    fn begin(&mut self) -> Result<Option<ReadMoment>> {
         if !std::mem::replace(&mut self.has_begun, true) && self.cluster.namespace().is_none() {
             self.needs_all_owners = hints::await_delivery(&self.cluster, &self.options.progress);
             if self.all == ALL && !self.cluster.is_confined() {
                 self.take_joint_snapshots()?;
             }
+        }
+        Ok(self.marked.as_ref().map(|(moment, _)| moment.clone()))
+    }
+
+    fn take_mark(&mut self) -> Option<ReadMark> {
+        self.marked.take().map(|(_, next)| next)
+    }
+
+    fn next_entry(&mut self, baseline: &mut dyn Baseline) -> Result<Option<ReadEntry>> {
+        if !self.has_begun {
+            self.begin()?;
         }
         while self.ready.is_empty() {
             if let Some(by_key) = &mut self.by_key {

@@ -6,11 +6,12 @@
 //! | `cells`, `window`, `relay` | reading from snapshots |
 //! | `moment` | one moment for all cells |
 //! | `by_key`, `listing`, `dumps` | reading without them, after a warning |
-//! | `baseline` | which values an incremental backup needs |
+//! | `changes`, `baseline` | which keys and which values an incremental backup needs |
 
 mod baseline;
 mod by_key;
 mod cells;
+mod changes;
 mod dumps;
 mod hints;
 mod listing;
@@ -19,6 +20,7 @@ mod relay;
 mod window;
 
 pub(crate) use baseline::{Baseline, EntrySource};
+pub(crate) use changes::{ReadMark, ReadMoment};
 pub(crate) use dumps::parse_sibling;
 pub use hints::await_delivery;
 pub(crate) use listing::ListedDigest;
@@ -72,7 +74,7 @@ impl Reader {
 
     /// All entries, in order.
     pub fn entries(&self) -> Stream<(Entry, Digest)> {
-        let (mut source, mut failure) = (self.source(), None);
+        let (mut source, mut failure) = (self.source(None), None);
         Box::new(std::iter::from_fn(move || match failure.clone() {
             // The end would say that all entries were read.
             Some(error) => Some(Err(error)),
@@ -105,8 +107,15 @@ impl Reader {
         self
     }
 
-    pub(crate) fn source(&self) -> Box<dyn EntrySource> {
+    /// `earlier`: a mark for the next backup is wanted, and unless the flag is set, only the changes since this one.
+    pub(crate) fn source(&self, earlier: Option<(ReadMark, bool)>) -> Box<dyn EntrySource> {
         let ranks = self.cluster.namespace().map(rank_of).map_or(ALL, |rank| rank..rank + 1);
-        Box::new(cells::CellScan::new(self.cluster.clone(), self.options.clone(), self.wanted.clone(), ranks))
+        Box::new(cells::CellScan::new(
+            self.cluster.clone(),
+            self.options.clone(),
+            self.wanted.clone(),
+            ranks,
+            earlier,
+        ))
     }
 }

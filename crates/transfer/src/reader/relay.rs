@@ -10,6 +10,7 @@ use clockwise_admin::{client::Client, random::random_bytes};
 use clockwise_core::{
     limits::SNAPSHOT_IDLE_MS,
     records::slot::Slot,
+    requests::feed::CellPosition,
     requests::snapshot::{SnapshotQuery, SnapshotQuestion, SnapshotRelay, SnapshotSources},
 };
 use clockwise_wire::resp::{Reply, encode_command};
@@ -89,8 +90,12 @@ impl SnapshotSession {
     }
 
     /// Pins the cell, and leaves its members paused until [`release`](Self::release).
-    pub(super) fn hold(&mut self, wait_ms: u64) -> Result<SnapshotSources, Setback> {
-        self.sources(SnapshotQuestion::Hold(wait_ms))
+    pub(super) fn hold(
+        &mut self,
+        wait_ms: u64,
+        since: Option<CellPosition>,
+    ) -> Result<SnapshotSources, Setback> {
+        self.sources(SnapshotQuestion::Hold(wait_ms, since))
     }
 
     pub(super) fn release(&mut self) -> Result<SnapshotSources, Setback> {

@@ -6,9 +6,12 @@ use super::{
     baseline::{Baseline, ReadEntry},
     relay::SnapshotSession,
 };
-use crate::{Digest, Entry, Error, ErrorKind, Key, Result, Sibling, Value, err, parts::PartJoiner};
+use crate::{
+    Digest, Entry, Error, ErrorKind, Key, Result, Sibling, Value, err,
+    pages::{LeafJoiner, PageList},
+};
 use bytes::Bytes;
-use clockwise_commands::collection::{Collection, LeafWalk, Root, ValueType};
+use clockwise_commands::collection::{Collection, LeafWalk, Root};
 use clockwise_core::{
     changes::{pages::PageId, transaction::AttemptId},
     records::version::{Record, Value as StoredValue, Version},
@@ -36,7 +39,10 @@ pub(super) fn lost(NoMajority(slot): NoMajority) -> Error {
     )
 }
 
-/// A key that exists.
+/// The digest of a deleted key.
+const DELETED: Digest = Digest([0; 16]);
+
+/// A key that exists, or a deleted one in a slot of which only the changes are read.
 struct ListedKey {
     key: Key,
     listed: JoinedRecord,
@@ -48,6 +54,8 @@ struct ListedKey {
 /// Entries in order.
 pub(super) struct EntryWindow {
     pub(super) entries: Vec<ReadEntry>,
+    /// The stored keys that a transaction has locked.
+    pub(super) locked: Vec<Bytes>,
     pub(super) end: WindowEnd,
 }
 
@@ -66,6 +74,7 @@ pub(super) struct WindowReader {
     /// `None`: the cells have had no common moment.
     committed: Option<Arc<Committed>>,
     listed: Vec<ListedKey>,
+    locked: Vec<Bytes>,
 }
 
 /// The bytes of the values that were listed since the last window, and of those among them that are returned.
@@ -81,7 +90,7 @@ impl WindowReader {
         options: ReadOptions,
         committed: Option<Arc<Committed>>,
     ) -> WindowReader {
-        WindowReader { snapshot, options, committed, listed: Vec::new() }
+        WindowReader { snapshot, options, committed, listed: Vec::new(), locked: Vec::new() }
     }
 
     pub(super) fn next_window(
@@ -102,18 +111,20 @@ impl WindowReader {
             let slot = Slot::new(key.slot()).expect("a key has a slot");
             let versions =
                 if is_known { Vec::new() } else { listed.record.siblings(self.snapshot.wall_ms()) };
+            let is_only = versions.len() == 1;
             let siblings = versions
                 .into_iter()
-                .map(|it| self.sibling(&key, slot, it, baseline))
+                .map(|it| self.sibling(&key, slot, (it, is_only), baseline))
                 .collect::<Result<_>>()?;
             entries.push((Entry { key, siblings }, digest));
         }
         self.options.progress.add(entries.len() as u64, bytes);
-        Ok(EntryWindow { entries, end })
+        Ok(EntryWindow { entries, locked: take(&mut self.locked), end })
     }
 
     /// Rule R130. A transaction that is not listed has not committed before the backup began, so its old values serve in a later snapshot too.
-    fn unlocked(&self, key: &Key, record: Record) -> Result<Record> {
+    fn unlocked(&mut self, key: &Key, record: Record) -> Result<Record> {
+        self.locked.extend(record.lock().map(|_| Bytes::copy_from_slice(&stored(key))));
         match &self.committed {
             Some(committed) => Ok(committed.unlocked(record)),
             None if AttemptId::holding(&record).is_none() => Ok(record),
@@ -135,7 +146,9 @@ impl WindowReader {
             let (key, mut digest) = (Key::new(position.database, position.name), None);
             if is_wanted(&key) {
                 listed.record = self.unlocked(&key, listed.record)?;
-                digest = self.digest(&listed.record);
+                digest = self
+                    .digest(&listed.record)
+                    .or((!self.snapshot.lists_all(position.slot)).then_some(DELETED));
             }
             let is_known = digest.is_some_and(|digest| baseline.has(&key, digest));
             // The owners have also read what is not wanted. A value that is still to be fetched counts then.
@@ -188,17 +201,19 @@ impl WindowReader {
             let lacking: Vec<_> = keys.iter_mut().filter(is_lacking).collect();
             if lacking.is_empty() {
                 // Another majority may know of a delete that was under way.
-                keys.retain(|it| it.listed.record.plain(self.snapshot.wall_ms()).is_some());
+                keys.retain(|it| {
+                    it.digest != DELETED || !self.snapshot.lists_all(Slot::of(&stored(&it.key)))
+                });
                 return Ok(());
             }
-            let names: Vec<Bytes> =
-                lacking.iter().map(|it| key::stored(it.key.database(), it.key.name().clone())).collect();
+            let names: Vec<Bytes> = lacking.iter().map(|it| stored(&it.key)).collect();
             for (key, record) in lacking.into_iter().zip(self.snapshot.get(&names).map_err(lost)?) {
                 let Some(record) = record else { continue };
-                let record = self.unlocked(&key.key, record)?;
+                let is_flushed = self.snapshot.is_flushed(&stored(&key.key), &record).map_err(lost)?;
+                let record = if is_flushed { Record::default() } else { self.unlocked(&key.key, record)? };
                 self.options.pace.take(key.listed.omitted_bytes as usize);
                 baseline.keep_alive();
-                key.digest = self.digest(&record).unwrap_or(key.digest);
+                key.digest = self.digest(&record).unwrap_or(DELETED);
                 key.listed = JoinedRecord { record, omitted_bytes: 0 };
             }
         }
@@ -208,12 +223,23 @@ impl WindowReader {
         &mut self,
         key: &Key,
         slot: Slot,
-        version: &Version,
+        (version, is_only): (&Version, bool),
         baseline: &mut dyn Baseline,
     ) -> Result<Sibling> {
         let entry = version.entry().expect("a sibling has not expired");
         let value = match Root::of(&entry) {
-            Some(root) => self.read_pages(slot, &root, baseline)?,
+            Some(root) => {
+                let is_settled = !self.snapshot.adopted().contains_key(&stored(key));
+                let (mut pages, mut leaves) = (PageList::default(), LeafJoiner::default());
+                match is_only.then(|| baseline.has_pages(key, &root, is_settled)).flatten() {
+                    Some(known) => self
+                        .read_pages(slot, (&root, known), baseline, |name, page, _| pages.push(name, page))?
+                        .and_then(|()| pages.finish(&entry.bytes)),
+                    None => self
+                        .read_pages(slot, (&root, 0), baseline, |_, _, items| leaves.push(items))?
+                        .map_or(Ok(None), |()| leaves.finish())?,
+                }
+            }
             None if entry.typed => Collection::of(&entry).map(Value::Collection),
             None => Some(Value::String(entry.bytes)),
         };
@@ -224,37 +250,44 @@ impl WindowReader {
         Ok(Sibling { value, kind: version.kind, expires_ms: version.expires_ms })
     }
 
-    /// `None`: a page is not the one that its parent names.
-    fn read_pages(&mut self, slot: Slot, root: &Root, baseline: &mut dyn Baseline) -> Result<Option<Value>> {
-        let (Some(mut walk), mut parts) = (LeafWalk::new(root), PartJoiner::default()) else {
+    /// Visits the pages after a version, each with its name and its items. `None`: a page is not the one that its parent names.
+    fn read_pages(
+        &mut self,
+        slot: Slot,
+        (root, known): (&Root, u64),
+        baseline: &mut dyn Baseline,
+        mut visit: impl FnMut([u64; 3], &[u8], Collection),
+    ) -> Result<Option<()>> {
+        let (Some(mut walk), mut waiting) = (LeafWalk::since(root, known), BTreeMap::new()) else {
             return Ok(None);
         };
-        let (mut segments, mut waiting) = (Vec::new(), BTreeMap::new());
         if let Some(committed) = self.committed.as_ref().filter(|it| !it.is_empty()) {
             let header = self.snapshot.get(&[PageId::header(root.generation()).key(slot)]).map_err(lost)?;
             waiting.extend(header.iter().flatten().flat_map(|it| committed.pages(it)));
         }
         while walk.wanted().next().is_some() {
-            let numbers = Vec::from_iter(walk.wanted());
+            let numbers = Vec::from_iter(walk.wanted_versions());
             let keys = Vec::from_iter(
-                numbers.iter().map(|&number| PageId { generation: root.generation(), number }.key(slot)),
+                numbers.iter().map(|&(number, _)| PageId { generation: root.generation(), number }.key(slot)),
             );
             let records = self.snapshot.get(&keys).map_err(lost)?.into_iter().map_while(|record| record);
-            for (number, record) in numbers.iter().zip(records) {
+            for ((number, version), record) in numbers.iter().zip(records) {
                 let stored = || record.plain(self.snapshot.wall_ms()).and_then(Version::entry);
                 let page = waiting.remove(number).map_or_else(stored, |effect| effect.on(stored));
-                let Some(items) = page.and_then(|page| walk.take(&page.bytes)) else { return Ok(None) };
+                let Some((items, page)) = page.and_then(|page| Some((walk.take(&page.bytes)?, page))) else {
+                    return Ok(None);
+                };
                 self.options.pace.take(items.item_bytes());
                 baseline.keep_alive();
-                if root.kind() == ValueType::String { segments.push(items) } else { parts.push(items) }
+                visit([root.generation(), *number, *version], &page.bytes, items);
             }
         }
-        if let Some(all) = Collection::concat(&segments) {
-            drop(segments);
-            return Ok(Some(Value::of_items(all)));
-        }
-        parts.finish_pages()
+        Ok(Some(()))
     }
+}
+
+fn stored(key: &Key) -> Bytes {
+    key::stored(key.database(), key.name().clone())
 }
 
 /// Copies name and values, so that a few wanted keys do not keep many answers in memory.

@@ -10,7 +10,7 @@ use crate::{
     base::ids::{Epoch, Lsn},
     bug::Bug,
     knob,
-    limits::{CELLS, FEED_DELAY_MS, FEED_FENCE_MS},
+    limits::{CELLS, FEED_DELAY_MS, FEED_FENCE_MS, SLOTS},
     records::{slot::Slot, version::Record},
     time::hlc::Hlc,
 };
@@ -46,10 +46,12 @@ impl RecentKey {
 pub(crate) struct CellArrivals {
     /// The highest stamp that a reader has asked for.
     asked: Hlc,
-    /// When a reader last asked, in monotonic milliseconds. `None`: long ago.
-    asked_ms: Option<u64>,
+    /// When a feed last asked, in monotonic milliseconds. `None`: long ago, so no recent keys are noted.
+    pub(crate) asked_ms: Option<u64>,
     /// Stamps, each with the lowest time that has arrived with that stamp or a higher one. Both rise.
     late: VecDeque<(Hlc, Hlc)>,
+    /// For each slot, the highest stamp, and that of the last late arrival.
+    slots: Vec<(Hlc, Hlc)>,
     recent: VecDeque<RecentKey>,
     /// `recent` has all writes with a higher stamp.
     dropped: Hlc,
@@ -72,6 +74,12 @@ impl CellArrivals {
     pub(crate) fn times_after(&self, stamp: Hlc) -> Hlc {
         let late = self.late.iter().find(|(at, _)| *at > stamp);
         late.map_or(stamp, |(_, time)| stamp.min(Hlc(time.0.saturating_sub(1))))
+    }
+
+    /// The same for one slot. `None`: no record has got such a stamp.
+    pub(crate) fn slot_times_after(&self, slot: Slot, stamp: Hlc) -> Option<Hlc> {
+        let (highest, late) = self.slots[usize::from(slot.number() / CELLS)];
+        (highest > stamp).then(|| if late > stamp { self.times_after(stamp) } else { stamp })
     }
 
     /// The writes with a stamp in this span. `None`: some of them are forgotten.
@@ -128,10 +136,11 @@ impl Arrivals {
     }
 
     /// A reader asks for the stamps up to `until`. Later arrivals get higher ones.
-    pub(crate) fn ask(&mut self, cell: u16, until: Hlc, mono_ms: u64) -> &mut CellArrivals {
+    pub(crate) fn ask(&mut self, cell: u16, until: Hlc) -> &mut CellArrivals {
         self.cells.resize_with(usize::from(CELLS), || None);
         let arrivals = self.cells[usize::from(cell)].get_or_insert_default();
-        (arrivals.asked, arrivals.asked_ms) = (arrivals.asked.max(until), Some(mono_ms));
+        arrivals.slots.resize(usize::from(SLOTS / CELLS), Default::default());
+        arrivals.asked = arrivals.asked.max(until);
         arrivals
     }
 
@@ -158,10 +167,13 @@ impl Arrivals {
         };
         cell.lsn = lsn;
         let mut stamp = time.min(Hlc::from_wall_ms(cx.now.wall_ms + FEED_DELAY_MS));
+        let at = usize::from(slot.number() / CELLS);
         if stamp <= cell.asked && !cx.config.bug.is(Bug::TimeTakenForArrival) {
             stamp = cell.asked.next();
             cell.note_late(stamp, time);
+            cell.slots[at].1 = stamp;
         }
+        cell.slots[at].0 = stamp.max(cell.slots[at].0);
         if all.is_copying {
             return;
         }

@@ -95,6 +95,17 @@ impl KnownFlushes {
         if Acceptor::undecided_keys(slot, cx).is_none() { KnownFlushes::Unknown } else { known }
     }
 
+    /// The keys of some databases of the slot that have a value, and that no flush has deleted.
+    pub(crate) fn count_keys(&self, slot: Slot, databases: key::Databases, cx: &Context<'_>) -> u64 {
+        // A key can enter the records before the count of its batch does.
+        if let Some(marker) = self.marker()
+            && cx.acceptor().open_proposal(&key::flush_marker(slot.number())).is_none()
+        {
+            return marker.discount(cx.storage().hidden(slot)).keys_in(cx.storage().live(slot), databases);
+        }
+        cx.storage().hidden(slot).keys_in(cx.storage().live(slot), databases)
+    }
+
     pub(crate) fn marker(&self) -> Option<&FlushMarker> {
         if let KnownFlushes::Marker(marker) = self { Some(marker) } else { None }
     }

@@ -9,8 +9,10 @@
 //! | `report` | what one member knows of its arrivals since a position |
 //! | `rows` | one member's changed records |
 //! | `page` | the members' rows, compared |
+//! | `moment` | the slots that have changed between two snapshots |
 //! | `service` | the questions that wait for members |
 
+mod moment;
 mod page;
 mod position;
 mod query;
@@ -18,6 +20,7 @@ mod report;
 mod rows;
 mod service;
 
+pub(crate) use moment::MomentReport;
 pub use page::{ChangePage, ChangedKey, PageRefusal};
 pub use position::{CellPosition, PagedPosition};
 pub use query::{ChangesQuery, Selection};

@@ -7,7 +7,6 @@ use crate::{
     base::varint::{Malformed, Reader, put_u64},
     bug::Bug,
     limits::{CELLS, FEED_FENCE_MS, SLOTS},
-    local::hints::Hints,
     local::replica::{Context, proposals::Acceptor},
     records::slot::Slot,
     time::hlc::Hlc,
@@ -32,14 +31,15 @@ impl Report {
         position: &CellPosition,
         cell: u16,
         until: Hlc,
-        hints: &Hints,
+        oldest_hint: Hlc,
         cx: &mut Context<'_>,
     ) -> Report {
         let (bug, incomplete) = (cx.config.bug, cx.incomplete_slots(cell));
         let is_steady = incomplete.is_empty() && cx.layout_record.next().is_none();
-        let floor = if is_steady && cx.clocks.may_collect() { own_floor(cell, hints, cx) } else { Hlc::ZERO };
+        let floor =
+            if is_steady && cx.clocks.may_collect() { own_floor(cell, oldest_hint, cx) } else { Hlc::ZERO };
         let (epoch, starts, incarnation) = (cx.layout.epoch(), cx.config.starts, cx.actor().incarnation);
-        let arrivals = cx.replica.arrivals.ask(cell, until, cx.now.mono_ms);
+        let arrivals = cx.replica.arrivals.ask(cell, until);
         // A copied slot has records whose arrivals only its sources have noted. One scan after the last copy finds them.
         if is_steady && !bug.is(Bug::FeedTrustsCopies) {
             arrivals.steady = (epoch, arrivals.completions);
@@ -91,12 +91,12 @@ impl Report {
 
 /// A time below this member's hints, proposals and further writes, and long enough ago that no client waits for such a write. It is a whole
 /// second, so that cells agree.
-fn own_floor(cell: u16, hints: &Hints, cx: &Context<'_>) -> Hlc {
+fn own_floor(cell: u16, oldest_hint: Hlc, cx: &Context<'_>) -> Hlc {
     let clock = cx
         .clock
         .promisable(cx.now)
         .min(Hlc::from_wall_ms(cx.now.wall_ms.saturating_sub(FEED_FENCE_MS.get())));
-    let held = hints.oldest().min(Acceptor::oldest_of_cell(cell, cx));
+    let held = oldest_hint.min(Acceptor::oldest_of_cell(cell, cx));
     let floor = if cx.config.bug.is(Bug::FeedIgnoresHeldWrites) { clock } else { clock.min(held) };
     Hlc::from_wall_ms(floor.wall_ms().saturating_sub(1) / 1_000 * 1_000)
 }

@@ -210,7 +210,8 @@ impl ChangeLister {
         if self.scans.len() + self.ready.len() >= OPEN_ANSWERS {
             return self.refuse(asker);
         }
-        let mut report = Report::of(&query.position, cell, query.until, hints, cx);
+        let mut report = Report::of(&query.position, cell, query.until, hints.oldest(), cx);
+        cx.replica.arrivals.ask(cell, query.until).asked_ms = Some(cx.now.mono_ms);
         let noted = cx.replica.arrivals.cell(cell).filter(|_| !cx.config.bug.is(Bug::FeedOfUnsyncedWrites));
         let lsn = noted.map_or(Lsn(0), |it| it.lsn);
         report.progress.lists = true;

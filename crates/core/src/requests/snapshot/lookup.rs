@@ -14,6 +14,7 @@ use crate::{
     records::slot::Slot,
     records::storage::{LoadError, PinnedCell, PinnedRecords},
     records::version::{Record, Value, Write},
+    time::hlc::Hlc,
 };
 use alloc::{boxed::Box, sync::Arc, vec, vec::Vec};
 use bytes::Bytes;
@@ -33,6 +34,10 @@ pub(super) struct PinnedState {
     pub(super) proposals: Vec<Unsettled>,
     /// The proposals that are decided, but that a majority may lack although a later one is held (rule R73).
     pub(super) predecessors: Vec<Arc<Batch>>,
+    /// The slots that may have the record of a transaction.
+    pub(super) with_internal_keys: Vec<Slot>,
+    /// See [`SnapshotQuestion::Arrivals`].
+    pub(super) arrivals: Bytes,
 }
 
 impl core::fmt::Debug for PinnedState {
@@ -102,13 +107,14 @@ impl RowWriter {
 }
 
 impl PinnedState {
-    pub(super) fn answer(&self, cell: Slot, question: &SnapshotQuestion) -> Result<Bytes, LoadError> {
+    pub(super) fn answer(&self, question: &SnapshotQuestion) -> Result<Bytes, LoadError> {
         let listed_bytes = match question {
             SnapshotQuestion::ListValues(..) => LISTED_VALUE_BYTES.get(),
             _ => LISTED_BYTES.get(),
         };
         let mut rows = RowWriter { out: vec![VERSION, 0], rows: 0, read_bytes: 0, listed_bytes };
         match question {
+            SnapshotQuestion::Arrivals(_) => _ = rows.push(&[], 0, &self.arrivals),
             SnapshotQuestion::Proposals(_, skipped) => self.list_proposals(*skipped as usize, &mut rows),
             SnapshotQuestion::Predecessors(_, skipped) => {
                 let writes = self
@@ -118,12 +124,16 @@ impl PinnedState {
                     .filter(|write| write.key != POLICY);
                 rows.push_writes(writes.map(|write| (0, (&write.key, Some(write)))).skip(*skipped as usize));
             }
-            SnapshotQuestion::Transactions(_, skipped) => {
-                self.list_transactions(cell, *skipped, &mut rows)?
-            }
-            SnapshotQuestion::List(_, slots, after) | SnapshotQuestion::ListValues(_, slots, after) => {
+            SnapshotQuestion::Transactions(_, skipped) => self.list_transactions(*skipped, &mut rows)?,
+            SnapshotQuestion::List(_, slots, after, since)
+            | SnapshotQuestion::ListValues(_, slots, after, since) => {
                 for &slot in slots {
-                    if !self.list(slot, after.as_ref().filter(|after| after.slot == slot), &mut rows)? {
+                    if !self.list(
+                        slot,
+                        after.as_ref().filter(|after| after.slot == slot),
+                        *since,
+                        &mut rows,
+                    )? {
                         break;
                     }
                 }
@@ -146,9 +156,9 @@ impl PinnedState {
         Ok(rows.out.into())
     }
 
-    fn list_transactions(&self, cell: Slot, skipped: u64, rows: &mut RowWriter) -> Result<(), LoadError> {
+    fn list_transactions(&self, skipped: u64, rows: &mut RowWriter) -> Result<(), LoadError> {
         let mut found = 0;
-        for slot in Slot::of_cell(cell.cell()) {
+        for &slot in &self.with_internal_keys {
             for record in self.records.scan(slot, &TransactionKey::RenameIntent.key(slot.number(), 0)) {
                 let (key, stored) = record?;
                 if !TransactionKey::needs_finishing(&key) {
@@ -183,9 +193,15 @@ impl PinnedState {
     }
 
     /// Merges the databases of a slot, also those of a namespace, by name. False: the answer is full.
-    fn list(&self, slot: Slot, after: Option<&Position>, rows: &mut RowWriter) -> Result<bool, LoadError> {
+    fn list(
+        &self,
+        slot: Slot,
+        after: Option<&Position>,
+        since: Hlc,
+        rows: &mut RowWriter,
+    ) -> Result<bool, LoadError> {
         let name = after.map_or(&[][..], |after| &after.name);
-        let open = |from: &[u8], form| KeyRange::new(self.records.scan(slot, from), form);
+        let open = |from: &[u8], form| KeyRange::new(self.records.newer(slot, from, since), form);
         // Plain keys lie before and after the hidden ones, among which may be millions of pages.
         let mut ranges = vec![open(name, KeyForm::Plain)?];
         let (first_hidden, after_hidden) = key::hidden_range();
@@ -215,6 +231,16 @@ impl PinnedState {
             let Some((head, at)) = heads.min() else { return Ok(true) };
             let is_new = after.is_none_or(|after| head > (&after.name[..], after.database));
             let (key, mut stored) = ranges[at].advance()?.expect("the range has a head");
+            if since > Hlc::ZERO && Record::time_of(&stored) <= Some(since) {
+                rows.read_bytes += key.len() + stored.len();
+                // The next answer must begin further on. A skipped table may have a later record, so the reader gets none.
+                if is_new && rows.read_bytes > READ_BYTES.get() {
+                    rows.push(&key, 0, &[]);
+                    rows.out[1] = 1;
+                    return Ok(false);
+                }
+                continue;
+            }
             if let Some(marker) = &marker
                 && let Ok(record) = Record::decode(stored.clone())
                 && marker.deletes(&key, &record)

@@ -21,5 +21,5 @@ mod service;
 
 pub use committed::Committed;
 pub use query::{Position, SnapshotQuery, SnapshotQuestion, SnapshotSources};
-pub use reader::{JoinedRecord, NoMajority, SnapshotReader, SnapshotRelay};
+pub use reader::{CellChanges, JoinedRecord, NoMajority, SnapshotReader, SnapshotRelay};
 pub(crate) use service::SnapshotService;

@@ -13,6 +13,8 @@ use crate::{
     local::replica::Context,
     records::slot::Slot,
     records::storage::{JobId, Page},
+    requests::feed::{CellPosition, MomentReport},
+    time::hlc::Hlc,
 };
 use alloc::{
     boxed::Box,
@@ -48,6 +50,8 @@ pub(super) struct Pins {
     /// The pins for which acknowledgements pause. Only those of one id at a time, so that pauses do not add up.
     pausing: BTreeSet<PinName>,
     jobs: BTreeMap<JobId, PinJob>,
+    /// No hint of the shard is older at the present question.
+    pub(super) oldest_hint: Hlc,
 }
 
 impl Pins {
@@ -64,8 +68,9 @@ impl Pins {
     ) -> Option<Bytes> {
         let name = (query.cell, query.id);
         match query.question {
-            SnapshotQuestion::Take(wait_ms) | SnapshotQuestion::Hold(wait_ms) => {
-                Some(self.pin(name, wait_ms, cx).unwrap_or_default())
+            SnapshotQuestion::Take(wait_ms) => Some(self.pin(name, wait_ms, None, cx).unwrap_or_default()),
+            SnapshotQuestion::Hold(wait_ms, since) => {
+                Some(self.pin(name, wait_ms, since, cx).unwrap_or_default())
             }
             SnapshotQuestion::Resume | SnapshotQuestion::Release => {
                 self.resume(name, cx);
@@ -82,7 +87,7 @@ impl Pins {
             }
             question => match self.renew(name, cx) {
                 Some(pin) if self.jobs.len() < JOBS.get() => {
-                    let job = cx.pinning()?.run(query.cell, Box::new(move || pin.answer(name.0, &question)));
+                    let job = cx.pinning()?.run(query.cell, Box::new(move || pin.answer(&question)));
                     self.jobs.insert(job, PinJob::Answer(asker));
                     None
                 }
@@ -92,7 +97,13 @@ impl Pins {
     }
 
     /// The answer says for each slot of the cell whether the pin counts.
-    fn pin(&mut self, name @ (cell, id): PinName, wait_ms: u64, cx: &mut Context<'_>) -> Option<Bytes> {
+    fn pin(
+        &mut self,
+        name @ (cell, id): PinName,
+        wait_ms: u64,
+        since: Option<CellPosition>,
+        cx: &mut Context<'_>,
+    ) -> Option<Bytes> {
         let others = BTreeSet::from_iter(self.pins.keys().map(|it| it.1).filter(|other| *other != id));
         if self.pausing.iter().any(|it| it.1 != id) || others.len() >= IDS || self.pins.contains_key(&name) {
             return None;
@@ -106,11 +117,15 @@ impl Pins {
             predecessors.iter().flat_map(|it| it.writes.first()).map(|it| Slot::of(&it.key)),
         );
         let until_ms = cx.now.mono_ms + 2 * wait_ms + PAUSE_MARGIN_MS;
+        let may_have = |slot: &Slot| !cx.has_sums(*slot) || cx.storage().hidden(*slot).has_internal_keys();
+        let with_internal_keys = Slot::of_cell(cell.cell()).filter(may_have).collect();
+        let arrivals = since.map_or_default(|it| MomentReport::write(&it, cell.cell(), self.oldest_hint, cx));
         let store = cx.pinning()?;
         if !self.is_pausing() {
             store.pause_log(!bug.is(Bug::PinnedWithoutPause));
         }
-        let pin = PinnedState { records: store.pin(cell), proposals, predecessors };
+        let pin =
+            PinnedState { records: store.pin(cell), proposals, predecessors, with_internal_keys, arrivals };
         self.pins.insert(name, (Arc::new(pin), until_ms));
         self.pausing.insert(name);
         let mark = |slot| match cx.has_whole_state(slot) {

@@ -6,6 +6,8 @@ use crate::{
     limits::{CELLS, SLOTS, SNAPSHOT_PAGE_BYTES, SNAPSHOT_WAIT_MS, STORED_KEY_BYTES},
     records::key::{self, Database, StoredKey},
     records::slot::Slot,
+    requests::feed::CellPosition,
+    time::hlc::Hlc,
 };
 use alloc::{vec, vec::Vec};
 use bytes::Bytes;
@@ -54,35 +56,39 @@ pub enum SnapshotQuestion {
     End,
     /// The keys of a member's open proposals, without this many at the front.
     Proposals(MemberNumber, u64),
-    /// A member's records of clients' keys in these slots, after a position. Long values are left out.
-    List(MemberNumber, Vec<Slot>, Option<Position>),
+    /// A member's records of clients' keys in these slots, after a position, and with a later time than this. Long values are left out.
+    List(MemberNumber, Vec<Slot>, Option<Position>, Hlc),
     /// The same with all but very long values.
-    ListValues(MemberNumber, Vec<Slot>, Option<Position>),
+    ListValues(MemberNumber, Vec<Slot>, Option<Position>, Hlc),
     /// A member's records of the first of these stored keys. Long values are left out.
     Heads(MemberNumber, Vec<Bytes>),
     /// The same with all values.
     Records(MemberNumber, Vec<Bytes>),
-    /// Like `Take`, but the members pause until `Release`. Cells with the same id pause together.
-    Hold(u64),
+    /// Like `Take`, but the members pause until `Release`. Cells with the same id pause together. With a position, they note what
+    /// has arrived since.
+    Hold(u64, Option<CellPosition>),
     /// Ends that pause. The answer is [`SnapshotSources`] with the members whose pause has lasted.
     Release,
     /// The keys of a member's records of transactions that have a value, without this many at the front.
     Transactions(MemberNumber, u64),
     /// The writes of a member's predecessors in chains, without this many at the front.
     Predecessors(MemberNumber, u64),
+    /// What a member has noted for `Hold`.
+    Arrivals(MemberNumber),
 }
 
 impl SnapshotQuestion {
     /// The wait of a question that makes pins.
     pub(super) fn wait_ms(&self) -> Option<u64> {
-        if let Self::Take(wait_ms) | Self::Hold(wait_ms) = self { Some(*wait_ms) } else { None }
+        if let Self::Take(wait_ms) | Self::Hold(wait_ms, _) = self { Some(*wait_ms) } else { None }
     }
 
     /// The member whose pin is read.
     pub(super) fn member(&self) -> Option<MemberNumber> {
         match self {
-            Self::Take(_) | Self::Resume | Self::Keep | Self::End | Self::Hold(_) | Self::Release => None,
-            Self::Proposals(it, _)
+            Self::Take(_) | Self::Resume | Self::Keep | Self::End | Self::Hold(..) | Self::Release => None,
+            Self::Arrivals(it)
+            | Self::Proposals(it, _)
             | Self::Transactions(it, _)
             | Self::Predecessors(it, _)
             | Self::List(it, ..)
@@ -114,27 +120,31 @@ impl SnapshotQuery {
             SnapshotQuestion::Keep => (2, 0),
             SnapshotQuestion::End => (3, 0),
             SnapshotQuestion::Proposals(_, skipped) => (4, *skipped),
-            SnapshotQuestion::List(_, slots, _) => (5, slots.len() as u64),
+            SnapshotQuestion::List(_, slots, ..) => (5, slots.len() as u64),
             SnapshotQuestion::Heads(_, keys) => (6, keys.len() as u64),
             SnapshotQuestion::Records(_, keys) => (7, keys.len() as u64),
-            SnapshotQuestion::Hold(wait_ms) => (8, *wait_ms),
+            SnapshotQuestion::Hold(wait_ms, position) => (if position.is_some() { 14 } else { 8 }, *wait_ms),
             SnapshotQuestion::Release => (9, 0),
             SnapshotQuestion::Transactions(_, skipped) => (10, *skipped),
             SnapshotQuestion::Predecessors(_, skipped) => (11, *skipped),
-            SnapshotQuestion::ListValues(_, slots, _) => (12, slots.len() as u64),
+            SnapshotQuestion::ListValues(_, slots, ..) => (12, slots.len() as u64),
+            SnapshotQuestion::Arrivals(_) => (13, 0),
         };
         let member = self.question.member().map_or(0, |member| member.0.into());
         for field in [self.cell.number().into(), self.id, kind, member, number] {
             put_u64(&mut out, field);
         }
         match &self.question {
-            SnapshotQuestion::List(_, slots, after) | SnapshotQuestion::ListValues(_, slots, after) => {
+            SnapshotQuestion::List(_, slots, after, since)
+            | SnapshotQuestion::ListValues(_, slots, after, since) => {
                 slots.iter().for_each(|slot| put_u64(&mut out, slot.number().into()));
+                put_u64(&mut out, since.0);
                 after.iter().for_each(|after| put_bytes(&mut out, &after.key()));
             }
             SnapshotQuestion::Heads(_, keys) | SnapshotQuestion::Records(_, keys) => {
                 keys.iter().for_each(|key| put_bytes(&mut out, key));
             }
+            SnapshotQuestion::Hold(_, Some(position)) => position.encode(&mut out),
             _ => {}
         }
         out
@@ -159,14 +169,17 @@ impl SnapshotQuery {
             3 => SnapshotQuestion::End,
             4 => SnapshotQuestion::Proposals(member, number),
             5 | 12 => {
-                let slots = list(input, number, slot)?;
+                let (slots, since) = (list(input, number, slot)?, Hlc(input.u64()?));
                 let after = (input.remaining() > 0).then(|| Position::of(&key(input)?).ok_or(Malformed));
                 let question = if kind == 5 { SnapshotQuestion::List } else { SnapshotQuestion::ListValues };
-                question(member, slots, after.transpose()?)
+                question(member, slots, after.transpose()?, since)
             }
             6 => SnapshotQuestion::Heads(member, list(input, number, key)?),
             7 => SnapshotQuestion::Records(member, list(input, number, key)?),
-            8 if number <= SNAPSHOT_WAIT_MS => SnapshotQuestion::Hold(number),
+            8 | 14 if number <= SNAPSHOT_WAIT_MS => {
+                SnapshotQuestion::Hold(number, (kind == 14).then(|| CellPosition::decode(input)).transpose()?)
+            }
+            13 => SnapshotQuestion::Arrivals(member),
             9 => SnapshotQuestion::Release,
             10 => SnapshotQuestion::Transactions(member, number),
             11 => SnapshotQuestion::Predecessors(member, number),
@@ -199,6 +212,10 @@ impl SnapshotSources {
         }
         out.push(self.is_chained.into());
         out.into()
+    }
+
+    pub(super) fn members(&self) -> alloc::collections::BTreeSet<MemberNumber> {
+        self.slots.iter().flat_map(|(_, owners)| owners).copied().collect()
     }
 
     /// Keeps only the owners that the answer to [`SnapshotQuestion::Release`] confirms.
@@ -242,10 +259,12 @@ mod tests {
     #[test]
     fn queries_keep_their_bytes() {
         let (cell, member, key) = (Slot::new(3).unwrap(), MemberNumber(2), Bytes::from_static(b"k"));
-        let golden: [(_, &[u8]); 13] = [
-            (ListValues(member, vec![cell], Position::of(&key)), &[12, 2, 1, 3, 1, b'k']),
+        let golden: [(_, &[u8]); 15] = [
+            (ListValues(member, vec![cell], Position::of(&key), Hlc(4)), &[12, 2, 1, 3, 4, 1, b'k']),
             (Predecessors(member, 7), &[11, 2, 7]),
-            (Hold(50), &[8, 0, 50]),
+            (Hold(50, None), &[8, 0, 50]),
+            (Hold(50, Some(CellPosition::default())), &[14, 0, 50, 0, 0, 0, 0, 0]),
+            (Arrivals(member), &[13, 2, 0]),
             (Release, &[9, 0, 0]),
             (Transactions(member, 7), &[10, 2, 7]),
             (Take(50), &[0, 0, 50]),
@@ -253,7 +272,7 @@ mod tests {
             (Keep, &[2, 0, 0]),
             (End, &[3, 0, 0]),
             (Proposals(member, 7), &[4, 2, 7]),
-            (List(member, vec![cell], Position::of(&key)), &[5, 2, 1, 3, 1, b'k']),
+            (List(member, vec![cell], Position::of(&key), Hlc(4)), &[5, 2, 1, 3, 4, 1, b'k']),
             (Heads(member, vec![key.clone()]), &[6, 2, 1, 1, b'k']),
             (Records(member, vec![key]), &[7, 2, 1, 1, b'k']),
         ];

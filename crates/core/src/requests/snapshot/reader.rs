@@ -13,6 +13,8 @@ use crate::{
     records::key::{self, TransactionKey},
     records::slot::Slot,
     records::version::{Record, Write},
+    requests::feed::{CellPosition, MomentReport},
+    time::hlc::Hlc,
 };
 use alloc::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -63,6 +65,17 @@ impl JoinedRecord {
     }
 }
 
+/// How a snapshot differs from an earlier one. The lists have one element for each slot of the cell.
+#[derive(Debug)]
+pub struct CellChanges {
+    /// For the next snapshot.
+    pub position: CellPosition,
+    /// See [`SnapshotReader::list_only`]. `None`: nothing has changed. Zero: any key may have changed.
+    pub since: Vec<Option<Hlc>>,
+    /// The keys of the sharded keyspace and of the namespace, as one owner counts them. Some may have expired.
+    pub keys: Vec<[u64; 2]>,
+}
+
 /// Why an attempt has ended.
 enum Interruption {
     MemberFailed(MemberNumber),
@@ -92,6 +105,8 @@ enum RecordPart {
 struct MemberListing {
     member: MemberNumber,
     part: RecordPart,
+    /// Only later records are listed.
+    since: Hlc,
     /// Empty after the last page.
     slots: Vec<Slot>,
     /// Each with its omitted bytes, and encoded.
@@ -106,7 +121,7 @@ impl MemberListing {
             RecordPart::Whole => SnapshotQuestion::ListValues,
         };
         let slots = self.slots.iter().copied().filter(|slot| after.is_none_or(|it| *slot >= it.slot));
-        question(self.member, slots.collect(), after.cloned())
+        question(self.member, slots.collect(), after.cloned(), self.since)
     }
 }
 
@@ -129,6 +144,8 @@ pub struct SnapshotReader<R> {
     /// The writes of the adopted proposals, and those of their keys that are to be listed.
     adopted: BTreeMap<Bytes, Vec<Write>>,
     adopted_keys: BTreeSet<Position>,
+    /// For each slot of the cell, the time after which its records are listed. `None`: none is. Empty: all are.
+    since: Vec<Option<Hlc>>,
     /// The flush marker of the last slot in which a key of a namespace was listed.
     flushes: Option<(Slot, Option<FlushMarker>)>,
 }
@@ -153,6 +170,7 @@ impl<R: SnapshotRelay> SnapshotReader<R> {
             joins_all: false,
             adopted,
             adopted_keys,
+            since: Vec::new(),
             flushes: None,
         };
         reader.adopted = reader.with_failover(Self::adopt)?;
@@ -164,6 +182,69 @@ impl<R: SnapshotRelay> SnapshotReader<R> {
     /// Also finds a write that only one owner has, because the stand-in that acknowledged it too is down. Call it before reading.
     pub fn join_all_owners(&mut self) {
         self.joins_all = true;
+    }
+
+    /// The position of this snapshot, if `earlier` was given to [`SnapshotQuestion::Hold`], and what has changed since.
+    pub fn changes(&mut self, earlier: &CellPosition) -> Result<CellChanges, NoMajority> {
+        let cell = self.slots[0].cell();
+        let mut reports = self.with_failover(|reader| {
+            let mut reports = Vec::new();
+            for member in reader.sources.members() {
+                reader.rows(SnapshotQuestion::Arrivals(member), |_, _, report| {
+                    MomentReport::decode(member, cell, &mut Reader::new(report)).map(|it| reports.push(it))
+                })?;
+            }
+            reader.slots.iter().try_for_each(|slot| reader.majority(*slot).map(drop))?;
+            Ok(reports)
+        })?;
+        let is_fit = |owner: &MemberNumber| reports.iter().any(|it| it.member == *owner && !it.is_behind);
+        if self
+            .sources
+            .slots
+            .iter()
+            .all(|(majority, owners)| owners.iter().filter(|it| is_fit(it)).count() >= *majority)
+        {
+            self.sources.slots.iter_mut().for_each(|(_, owners)| owners.retain(is_fit));
+            reports.retain(|it| !it.is_behind);
+        }
+        let keys = |(at, (_, owners)): (usize, &(usize, Vec<MemberNumber>))| {
+            reports
+                .iter()
+                .find(|it| owners.first() == Some(&it.member))
+                .map_or([0; 2], |it| it.slots[at].keys)
+        };
+        Ok(CellChanges {
+            position: earlier.at_moment(&reports, self.sources.wall_ms),
+            since: earlier.changes_until(&reports, self.sources.wall_ms),
+            keys: self.sources.slots.iter().enumerate().map(keys).collect(),
+        })
+    }
+
+    /// From now on only the records after these times are listed, and these stored keys. Call it before reading.
+    pub fn list_only(&mut self, since: Vec<Option<Hlc>>, keys: &BTreeSet<Bytes>) {
+        let named =
+            keys.iter().filter_map(Position::of).filter(|it| self.slots.binary_search(&it.slot).is_ok());
+        self.adopted_keys.extend(named);
+        (self.since, self.joins_all) = (since, true);
+    }
+
+    /// Whether all keys of the slot are listed.
+    pub fn lists_all(&self, slot: Slot) -> bool {
+        self.since_of(slot) == Some(Hlc::ZERO)
+    }
+
+    fn since_of(&self, slot: Slot) -> Option<Hlc> {
+        self.since.get(usize::from(slot.number() / CELLS)).copied().unwrap_or(Some(Hlc::ZERO))
+    }
+
+    /// The stored keys with a write that was proposed, and that the cluster may yet drop.
+    pub fn adopted(&self) -> &BTreeMap<Bytes, Vec<Write>> {
+        &self.adopted
+    }
+
+    /// The last flush of the namespace in a slot.
+    pub fn last_flush(&mut self, slot: Slot) -> Result<Option<Dot>, NoMajority> {
+        Ok(self.marker(slot)?.and_then(FlushMarker::last_cutoff))
     }
 
     /// The time of the snapshot.
@@ -183,12 +264,15 @@ impl<R: SnapshotRelay> SnapshotReader<R> {
     pub fn next_key(&mut self) -> Result<Option<(Position, JoinedRecord)>, NoMajority> {
         let Some((first, mut joined)) = self.with_failover(Self::join_next)? else { return Ok(None) };
         self.after = Some(first.clone());
-        if first.database.namespace().is_some()
-            && self.marker(first.slot)?.is_some_and(|it| it.deletes(&first.key(), &joined.record))
-        {
+        if first.database.namespace().is_some() && self.is_flushed(&first.key(), &joined.record)? {
             joined = JoinedRecord::default();
         }
         Ok(Some((first, joined)))
+    }
+
+    /// Whether a flush has deleted the record of a stored key.
+    pub fn is_flushed(&mut self, key: &[u8], record: &Record) -> Result<bool, NoMajority> {
+        Ok(key::is_namespaced(key) && self.marker(Slot::of(key))?.is_some_and(|it| it.deletes(key, record)))
     }
 
     fn join_next(&mut self) -> Result<Option<(Position, JoinedRecord)>, Interruption> {
@@ -198,17 +282,22 @@ impl<R: SnapshotRelay> SnapshotReader<R> {
         let heads = self.listings.iter().filter_map(|listing| Some(&listing.records.front()?.0));
         let Some(first) = heads.chain(adopted).min().cloned() else { return Ok(None) };
         let (mut joined, mut last) = (JoinedRecord::default(), None);
+        let mut unlisted = if self.lists_all(first.slot) { 0 } else { self.majority(first.slot)?.len() };
         for MemberListing { member, records, .. } in &mut self.listings {
+            let Some((_, listed)) = records.pop_front_if(|(position, _)| *position == first) else {
+                continue;
+            };
+            unlisted = unlisted.saturating_sub(usize::from(!listed.1.is_empty()));
             // Most owners have the same bytes, which need no second decoding.
-            if let Some((_, listed)) = records.pop_front_if(|(position, _)| *position == first)
-                && last.as_ref() != Some(&listed)
-            {
+            if last.as_ref() != Some(&listed) {
                 let record =
                     Record::decode(listed.1.clone()).map_err(|_| Interruption::MemberFailed(*member))?;
                 joined.join(JoinedRecord { record, omitted_bytes: listed.0 });
                 last = Some(listed);
             }
         }
+        // An owner's older record may have a sibling, or be the only one.
+        joined.omitted_bytes = joined.omitted_bytes.max((unlisted > 0).into());
         if let Some(writes) = adopted.filter(|it| **it == first).and_then(|it| self.adopted.get(&it.key())) {
             writes.iter().for_each(|write| joined.record.join_write(write));
         }
@@ -323,11 +412,9 @@ impl<R: SnapshotRelay> SnapshotReader<R> {
 
     /// Settles the open proposals as rule R53 does: one is adopted whole, unless a key has a higher proposal or a later decision.
     fn adopt(&mut self) -> Result<BTreeMap<Bytes, Vec<Write>>, Interruption> {
-        let members: BTreeSet<_> =
-            self.sources.slots.iter().flat_map(|(_, owners)| owners).copied().collect();
         let (mut highest, mut superseded) = (BTreeMap::<Bytes, (ProposalName, _)>::new(), BTreeSet::new());
         let mut adopted = BTreeMap::<Bytes, Vec<Write>>::new();
-        for member in members {
+        for member in self.sources.members() {
             for (key, proposed) in self.proposals(member)? {
                 let slot = Slot::of(&key);
                 let (_, owners) = &self.sources.slots[usize::from(slot.number() / CELLS)];
@@ -403,13 +490,19 @@ impl<R: SnapshotRelay> SnapshotReader<R> {
             let first = self.after.as_ref().map_or(Slot::FIRST, |after| after.slot);
             let mut assigned: BTreeMap<_, Vec<Slot>> = BTreeMap::new();
             for &slot in self.slots.iter().filter(|slot| **slot >= first) {
+                let Some(since) = self.since_of(slot) else { continue };
                 let parts = core::iter::once(self.first_lists).chain(core::iter::repeat(RecordPart::Head));
                 for source in self.majority(slot)?.iter().copied().zip(parts) {
-                    assigned.entry(source).or_default().push(slot);
+                    assigned.entry((source, since)).or_default().push(slot);
                 }
             }
-            let listing =
-                |((member, part), slots)| MemberListing { member, part, slots, records: VecDeque::new() };
+            let listing = |(((member, part), since), slots)| MemberListing {
+                member,
+                part,
+                since,
+                slots,
+                records: VecDeque::new(),
+            };
             self.listings.extend(assigned.into_iter().map(listing));
         }
         while let Some(at) = self.listings.iter().position(|it| it.records.is_empty() && !it.slots.is_empty())

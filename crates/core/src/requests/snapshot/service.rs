@@ -16,6 +16,7 @@ use crate::{
     protocol::request::{Level, Outcome, Receipt, Rejected, RmwAnswer, Ticket},
     protocol::task::Members,
     records::{slot::Slot, storage::Page},
+    time::hlc::Hlc,
 };
 use alloc::{collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
@@ -49,6 +50,11 @@ pub(crate) struct SnapshotService {
 impl SnapshotService {
     pub(crate) fn has_work(&self) -> bool {
         self.pins.is_pausing() || !self.rounds.is_empty()
+    }
+
+    /// To be called before each question. No hint of the shard is older than this.
+    pub(crate) fn note_hints(&mut self, oldest: Hlc) {
+        self.pins.oldest_hint = oldest;
     }
 
     /// A client asks.
@@ -177,7 +183,7 @@ impl SnapshotService {
                     (SnapshotQuestion::Resume, cx.now.mono_ms + RESUME_MS);
                 self.start(round, cx);
             }
-            SnapshotQuestion::Hold(_) => {
+            SnapshotQuestion::Hold(..) => {
                 self.ask(
                     round.awaited.clone(),
                     0,

@@ -1,6 +1,7 @@
 //! `backup --to`: backs up the whole cluster, reports that to the servers, and prunes.
 
 use super::{
+    continuous,
     flags::{LocationFlags, RetentionFlags},
     pages,
 };
@@ -10,6 +11,7 @@ use crate::{
     out::{self, CommandResult},
 };
 use clap::Args;
+use clockwise::settings::parse_ms;
 use clockwise_admin::amounts::{size, span};
 use clockwise_transfer::{
     Progress,
@@ -24,16 +26,25 @@ use std::process::ExitCode;
 pub struct BackupTo {
     /// Back up the whole cluster into this folder, or to s3://BUCKET/PREFIX
     #[arg(long, value_name = "LOCATION", env = "CLOCKWISE_BACKUP_TO")]
-    to: Option<String>,
+    pub(super) to: Option<String>,
     /// Store all keys, not only those that have changed. Every seventh backup does so anyway
     #[arg(long)]
-    full: bool,
+    pub(super) full: bool,
+    /// Keep running, and add a point every few seconds. `restore --at` can go to each
+    #[arg(long, conflicts_with = "json")]
+    continuous: bool,
+    /// The time between two points
+    #[arg(long, value_name = "SPAN", default_value = "10s", env = "CLOCKWISE_BACKUP_EVERY", value_parser = parse_ms)]
+    pub(super) every: u64,
+    /// The time between the ordinary backups that the points build on
+    #[arg(long, value_name = "SPAN", default_value = "4h", env = "CLOCKWISE_BACKUP_BASE_EVERY", value_parser = parse_ms)]
+    pub(super) base_every: u64,
     #[command(flatten)]
-    retention: RetentionFlags,
+    pub(super) retention: RetentionFlags,
     #[command(flatten)]
-    location: LocationFlags,
+    pub(super) location: LocationFlags,
     #[command(flatten)]
-    transfer: TransferFlags,
+    pub(super) transfer: TransferFlags,
     /// Print JSON
     #[arg(long)]
     json: bool,
@@ -41,8 +52,19 @@ pub struct BackupTo {
 
 impl BackupTo {
     /// The ids of the flags that `backup DIR` refuses.
-    pub const FLAGS: [&str; 9] =
-        ["to", "full", "keep_last", "keep_hourly", "keep_daily", "keep_weekly", "key_file", "pace", "json"];
+    pub const FLAGS: [&str; 11] = [
+        "to",
+        "full",
+        "keep_last",
+        "keep_hourly",
+        "keep_daily",
+        "keep_weekly",
+        "keep_window",
+        "continuous",
+        "key_file",
+        "pace",
+        "json",
+    ];
 
     /// Waits until stand-ins have delivered their writes, or warns and returns false. The copy reports a server that cannot be reached.
     pub fn await_hints(&self, server: &ServerFlags) -> bool {
@@ -56,6 +78,9 @@ impl BackupTo {
 
     /// Makes the backup.
     pub fn run(self, server: &ServerFlags) -> CommandResult {
+        if self.continuous {
+            return continuous::run(&self, server);
+        }
         let location = self.location.open(self.to.as_deref().unwrap_or_default())?;
         let (cluster, credentials) = (self.transfer.cluster(server)?, server.credentials()?);
         let line = self.transfer.show_progress();
@@ -99,7 +124,7 @@ impl BackupTo {
     }
 }
 
-fn page(created: &Created, location: &str) -> String {
+pub(super) fn page(created: &Created, location: &str) -> String {
     let Created { summary, stored_bytes, .. } = created;
     let changes = match summary.builds_on.is_empty() {
         true => String::new(),

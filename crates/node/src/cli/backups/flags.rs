@@ -3,13 +3,14 @@
 use crate::out::CommandResult;
 use clap::{Args, builder::BoolishValueParser};
 use clockwise_transfer::{
-    backup::{BackupKey, Location, Retention},
+    backup::{BackupKey, Choice, Location, Retention},
     storage::{self, S3Options, Storage},
+    utc,
 };
 use std::path::PathBuf;
 
 /// How to reach S3.
-#[derive(Args)]
+#[derive(Args, Clone)]
 pub struct StorageFlags {
     /// URL of S3-compatible storage, with http or https [default: AWS_ENDPOINT_URL, else that of the profile or of AWS]
     #[arg(long, value_name = "URL", env = "CLOCKWISE_S3_ENDPOINT", hide_env_values = true)]
@@ -39,7 +40,7 @@ impl StorageFlags {
 }
 
 /// The storage, and the key of the backups.
-#[derive(Args)]
+#[derive(Args, Clone)]
 pub struct LocationFlags {
     /// File with the key that encrypts the backups. `clockwise secret new FILE` makes one
     #[arg(long, value_name = "FILE", env = "CLOCKWISE_BACKUP_KEY_FILE")]
@@ -53,6 +54,27 @@ impl LocationFlags {
     pub fn open(&self, location: &str) -> CommandResult<Location> {
         let key = self.key_file.as_deref().map(BackupKey::read).transpose()?;
         Ok(Location { storage: self.storage.open(location)?, key })
+    }
+}
+
+/// Which backup to read.
+#[derive(Args)]
+pub struct ChoiceFlags {
+    /// The last backup or point of this time or before, such as 2031-05-17 or 2031-05-17T08:00:30, in UTC [default: the newest]
+    #[arg(long, value_name = "TIME", value_parser = utc::parse, requires = "from")]
+    at: Option<u64>,
+    /// The backup or point with this id. Give it to continue an interrupted restore
+    #[arg(long, conflicts_with_all = ["at", "cluster"], requires = "from")]
+    id: Option<String>,
+    /// If the location has backups of several clusters: the id of one, or its beginning
+    #[arg(long, value_name = "ID", requires = "from")]
+    cluster: Option<String>,
+}
+
+impl ChoiceFlags {
+    /// What the flags say.
+    pub fn choice(&self) -> Choice {
+        Choice { id: self.id.clone(), cluster: self.cluster.clone(), at_ms: self.at }
     }
 }
 
@@ -71,6 +93,9 @@ pub struct RetentionFlags {
     /// Prune, and keep the last backup of each of the last N weeks that have one
     #[arg(long, value_name = "N", env = "CLOCKWISE_BACKUP_KEEP_WEEKLY")]
     keep_weekly: Option<u32>,
+    /// Prune, and keep all that a restore to any time of this span needs, such as 7d
+    #[arg(long, value_name = "SPAN", env = "CLOCKWISE_BACKUP_KEEP_WINDOW", value_parser = clockwise::settings::parse_ms)]
+    keep_window: Option<u64>,
 }
 
 impl RetentionFlags {
@@ -78,6 +103,7 @@ impl RetentionFlags {
     pub fn retention(&self) -> Option<Retention> {
         let given = [self.keep_last, self.keep_hourly, self.keep_daily, self.keep_weekly];
         let [last, hourly, daily, weekly] = given.map(Option::unwrap_or_default);
-        given.iter().any(Option::is_some).then_some(Retention { last, hourly, daily, weekly })
+        let is_given = given.iter().any(Option::is_some) || self.keep_window.is_some();
+        is_given.then_some(Retention { last, hourly, daily, weekly, window_ms: self.keep_window })
     }
 }

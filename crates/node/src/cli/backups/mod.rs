@@ -1,18 +1,20 @@
 //! `backups`: lists, verifies and prunes the backups in a folder or a bucket. Also `backup --to` and `restore --from`.
 
+mod continuous;
 mod create;
 mod flags;
-mod pages;
+pub(super) mod pages;
 mod restore;
 
 pub(super) use create::BackupTo;
+pub(super) use flags::{ChoiceFlags, LocationFlags};
 pub(super) use restore::RestoreFrom;
 
 use super::progress_line::ProgressLine;
 use crate::out::{self, CommandResult};
 use clap::{Arg, Args, Command, Subcommand};
 use clockwise_transfer::backup::{self, BackupKey, Catalog, Listing, Location, PruneOptions, Verdict};
-use flags::{LocationFlags, RetentionFlags, StorageFlags};
+use flags::{RetentionFlags, StorageFlags};
 use serde_json::json;
 use std::{path::PathBuf, process::ExitCode};
 
@@ -97,12 +99,13 @@ impl BackupsCommand {
             BackupsCommand::List { place, storage, key_file } => {
                 let key = key_file.as_deref().map(BackupKey::read).transpose()?;
                 let location = Location { storage: storage.open(&place.location)?, key };
-                let Catalog { backups, .. } = Catalog::read(&*location.storage)?;
+                let catalog = Catalog::read(&*location.storage)?;
+                let backups = pages::with_points(&catalog);
                 let names = |it: &Listing| backup::namespace_names(&location, it.summary.as_ref()?);
                 out::done(match place.json {
                     true => format!(
                         "{:#}",
-                        json!({ "backups": Vec::from_iter(backups.iter().map(|it| pages::listing_json(it, names(it)))) })
+                        json!({ "backups": Vec::from_iter(backups.iter().map(|it| pages::listing_json(it, names(&it.0)))) })
                     ),
                     false if backups.is_empty() => format!("{} has no backup", location.storage),
                     false => pages::list(&backups, names).trim_end().to_owned(),

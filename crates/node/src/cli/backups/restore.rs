@@ -1,6 +1,9 @@
 //! `restore --from`: writes a backup into a running cluster.
 
-use super::{flags::LocationFlags, pages};
+use super::{
+    flags::{ChoiceFlags, LocationFlags},
+    pages,
+};
 use crate::{
     cli::transfer_flags::{INCOMPLETE, TransferFlags, exit_code},
     flags::ServerFlags,
@@ -8,9 +11,8 @@ use crate::{
 };
 use clap::Args;
 use clockwise_admin::amounts::size;
-use clockwise_transfer::{
-    backup::{self, Choice, LastBefore, RestoreMode, RestoreOptions, Restored, Summary},
-    utc,
+use clockwise_transfer::backup::{
+    self, Differences, LastBefore, RestoreMode, RestoreOptions, Restored, Summary,
 };
 use serde_json::json;
 use std::ffi::OsString;
@@ -21,15 +23,8 @@ pub struct RestoreFrom {
     /// Restore into the running cluster of --server, from this folder or from s3://BUCKET/PREFIX
     #[arg(long, value_name = "LOCATION")]
     from: Option<String>,
-    /// The newest backup that began at this time or before, such as 2031-05-17 or 2031-05-17T08:00, in UTC [default: the newest]
-    #[arg(long, value_name = "TIME", value_parser = utc::parse)]
-    at: Option<u64>,
-    /// The backup with this id. Give it to continue an interrupted restore
-    #[arg(long, conflicts_with_all = ["at", "cluster"])]
-    id: Option<String>,
-    /// If the location has backups of several clusters: the id of one, or its beginning
-    #[arg(long, value_name = "ID")]
-    cluster: Option<String>,
+    #[command(flatten)]
+    choice: ChoiceFlags,
     /// Only keys that match this pattern, such as 'cart:*'
     #[arg(long = "match", value_name = "PATTERN")]
     pattern: Option<OsString>,
@@ -42,6 +37,12 @@ pub struct RestoreFrom {
     /// Also into a cluster that has keys. Those of the backup replace keys of the same name, and the others stay
     #[arg(long)]
     merge: bool,
+    /// With --merge: also delete the keys that the backup lacks, as far as --match and --namespace select them
+    #[arg(long, requires = "merge")]
+    delete_extra: bool,
+    /// Check the backup, show what would change, and write nothing
+    #[arg(long)]
+    dry_run: bool,
     /// Write only keys that do not exist, as after an accidental flush. The others keep their values, also while clients write
     #[arg(long, conflicts_with = "merge")]
     only_missing: bool,
@@ -67,7 +68,7 @@ pub struct RestoreFrom {
 
 impl RestoreFrom {
     /// The ids of the flags that `restore COPY` refuses.
-    pub const FLAGS: [&str; 15] = [
+    pub const FLAGS: [&str; 17] = [
         "from",
         "at",
         "id",
@@ -76,6 +77,8 @@ impl RestoreFrom {
         "namespace",
         "new_name",
         "merge",
+        "delete_extra",
+        "dry_run",
         "only_missing",
         "replace",
         "allow_eviction",
@@ -91,7 +94,9 @@ impl RestoreFrom {
         let cluster = self.transfer.cluster(&self.server)?;
         let line = self.transfer.show_progress();
         let options = RestoreOptions {
-            choice: Choice { id: self.id, cluster: self.cluster, at_ms: self.at },
+            choice: self.choice.choice(),
+            delete_extra: self.delete_extra,
+            dry_run: self.dry_run,
             pattern: self.pattern.map(|pattern| pattern.into_encoded_bytes().into()),
             namespace: self.namespace,
             new_name: self.new_name,
@@ -107,7 +112,7 @@ impl RestoreFrom {
             progress: line.progress(),
         };
         let restored = backup::restore(&location, &cluster, &options, |chosen, others| {
-            line.suspend(|| announce(chosen, others))
+            line.suspend(|| announce(chosen, others, options.dry_run))
         })?;
         drop(line);
         let Restored { summary, written, namespaces, users, settings, .. } = &restored;
@@ -130,7 +135,9 @@ impl RestoreFrom {
                 "damaged": written.damaged,
                 "evicted": restored.has_evicted,
                 "kept": written.kept,
-                "overwritten": restored.overwritten,
+                "overwritten": overwritten(&restored, &options),
+                "differences": restored.differences,
+                "dry_run": options.dry_run,
                 "last_before": restored.last_before,
                 "warnings": options.progress.warnings(),
                 "namespaces": namespaces,
@@ -139,8 +146,37 @@ impl RestoreFrom {
             });
             return out::done(format!("{json:#}")).map(|_| code);
         }
-        out::done(page(&restored, &options)).map(|_| code)
+        out::done(if options.dry_run { dry_run_page(&restored, &options) } else { page(&restored, &options) })
+            .map(|_| code)
     }
+}
+
+fn overwritten(restored: &Restored, options: &RestoreOptions) -> Option<u64> {
+    if options.mode == RestoreMode::OnlyMissing {
+        Some(0)
+    } else {
+        restored.differences.as_ref().map(|it| it.changed.0)
+    }
+}
+
+fn dry_run_page(restored: &Restored, options: &RestoreOptions) -> String {
+    let Differences { missing, changed, extra } = restored.differences.clone().unwrap_or_default();
+    let deletes = options.delete_extra || options.mode == RestoreMode::Replace;
+    let kinds = [
+        ("create", missing, "that only the backup has"),
+        (
+            if options.mode == RestoreMode::OnlyMissing { "keep" } else { "overwrite" },
+            changed,
+            "with other values",
+        ),
+        (if deletes { "delete" } else { "keep" }, extra, "that the backup lacks"),
+    ];
+    let lines = kinds.map(|(verb, (count, first), what)| {
+        let more = if count > first.len() as u64 { "\n    …" } else { "" };
+        let names = String::from_iter(first.iter().map(|name| format!("\n    {name}")));
+        format!("\n  {verb} {} {what}{names}{more}", out::counted(count, "key"))
+    });
+    format!("Nothing was written. A restore of {} would{}", pages::title(&restored.summary), lines.concat())
 }
 
 fn page(restored: &Restored, options: &RestoreOptions) -> String {
@@ -174,9 +210,12 @@ fn page(restored: &Restored, options: &RestoreOptions) -> String {
         );
     }
     if options.mode == RestoreMode::Merge {
-        let keys =
-            restored.overwritten.map_or("an unknown number of keys".to_owned(), |it| out::counted(it, "key"));
+        let keys = overwritten(restored, options)
+            .map_or("an unknown number of keys".to_owned(), |it| out::counted(it, "key"));
         text += &format!("; overwrote {keys} that had other values");
+    }
+    if let Some(differences) = restored.differences.as_ref().filter(|_| options.delete_extra) {
+        text += &format!("; deleted {} that the backup lacks", out::counted(differences.extra.0, "key"));
     }
     if options.mode == RestoreMode::Replace {
         text += &format!("; they have replaced all keys of namespace {}", namespaces.join(", "));
@@ -200,12 +239,13 @@ fn page(restored: &Restored, options: &RestoreOptions) -> String {
 }
 
 /// Names the backup before anything is written, because a run that is killed prints no error.
-fn announce(summary: &Summary, last_before: &[LastBefore]) {
-    let Summary { id, keys, started_ms, .. } = summary;
-    let began = utc::format(*started_ms);
-    out::complain(&format!(
-        "restoring backup {id} of {began}, with {keys} keys. After an interruption, repeat with --id {id}"
-    ));
+fn announce(summary: &Summary, last_before: &[LastBefore], is_dry_run: bool) {
+    let (Summary { id, keys, .. }, title) = (summary, pages::title(summary));
+    if !is_dry_run {
+        out::complain(&format!(
+            "restoring {title}, with {keys} keys. After an interruption, repeat with --id {id}"
+        ));
+    }
     pages::warnings(summary).for_each(|warning| out::complain(&warning));
     for LastBefore { loss, id, keys } in last_before {
         out::complain(&match *id == summary.id {

@@ -1,8 +1,10 @@
 //! `clockwise export`: writes the keys of a cluster as JSON lines, or to a Redis.
 
 mod redis;
+mod saved;
 
 use super::{
+    backups::{ChoiceFlags, LocationFlags},
     progress_line::ProgressLine,
     redis_login::TargetLogin,
     transfer_flags::{INCOMPLETE, TransferFlags},
@@ -17,7 +19,8 @@ use clockwise::system::stderr;
 use clockwise_admin::amounts::{size, span};
 use clockwise_core::records::key::Database;
 use clockwise_transfer::{
-    Cluster, Progress, Reader,
+    Cluster, Entry, Progress, Reader,
+    backup::SavedCluster,
     lines::{LineOutput, write_all},
     reader::ReadOptions,
 };
@@ -36,6 +39,7 @@ use std::{
     time::Instant,
 };
 
+const BACKUP_HEADING: &str = "Reading a backup";
 const REDIS_HEADING: &str = "Writing to a Redis";
 
 /// The flags of `export`.
@@ -58,6 +62,13 @@ pub struct Export {
     transfer: TransferFlags,
     #[command(flatten)]
     keyspace: KeyspaceFlags,
+    /// Read a backup in this folder or in s3://BUCKET/PREFIX, instead of a cluster
+    #[arg(long, value_name = "LOCATION", conflicts_with = "to", help_heading = BACKUP_HEADING)]
+    from: Option<String>,
+    #[command(flatten, next_help_heading = BACKUP_HEADING)]
+    choice: ChoiceFlags,
+    #[command(flatten, next_help_heading = BACKUP_HEADING)]
+    location: LocationFlags,
     /// Redis or Valkey to write to, as redis[s]://HOST:PORT. A path such as /3 selects one database
     #[arg(long, value_name = "URL", help_heading = REDIS_HEADING)]
     to: Option<String>,
@@ -71,6 +82,9 @@ pub struct Export {
 /// Keys, and the bytes of their names and values.
 type Exported = (u64, u64);
 
+/// What is exported, in order.
+type ExportedEntries<'a> = Box<dyn Iterator<Item = CommandResult<Entry>> + 'a>;
+
 impl Export {
     /// Reads the cluster, and prints a summary.
     pub fn run(self) -> CommandResult {
@@ -82,7 +96,8 @@ impl Export {
         if file.is_some_and(|file| file.to_string_lossy().contains("://")) {
             return Err("`export` writes a local file. Name the cluster with --server and a Redis with --to, or see `clockwise backup --to`".into());
         }
-        let cluster = self.transfer.cluster(&self.keyspace.server())?;
+        let location = self.from.as_deref().map(|it| self.location.open(it)).transpose()?;
+        let backup = location.as_ref().map(|it| SavedCluster::open(it, &self.choice.choice())).transpose()?;
         // The line would be mixed into the keys.
         let is_hidden = file.is_none() && io::stdout().is_terminal();
         let line = if is_hidden { ProgressLine::start(false) } else { self.transfer.show_progress() };
@@ -93,12 +108,19 @@ impl Export {
                 file.display()
             ));
         }
-        let reader = self.reader(&cluster, line.progress())?;
+        let entries: ExportedEntries<'_> = match &backup {
+            Some(backup) => saved::entries(&self, backup, &progress)?,
+            None => {
+                let reader =
+                    self.reader(&self.transfer.cluster(&self.keyspace.server())?, line.progress())?;
+                Box::new(reader.entries().map(|read| Ok(read?.0)))
+            }
+        };
         let exported = match file {
             Some(file) => {
-                to_file(&reader, file).map_err(|error| named(error, &file.display().to_string()))?
+                to_file(entries, file).map_err(|error| named(error, &file.display().to_string()))?
             }
-            None => match to_stream(&reader, io::stdout().as_fd().try_clone_to_owned()?.into()) {
+            None => match to_stream(entries, io::stdout().as_fd().try_clone_to_owned()?.into()) {
                 Err(error) if is_broken_pipe(&*error) => {
                     progress.warn("the reader has closed the pipe, so not all keys were exported".to_owned());
                     return Ok(ExitCode::from(INCOMPLETE));
@@ -114,7 +136,9 @@ impl Export {
         } else {
             stderr::write_line(&summary);
         }
-        Ok(if progress.may_lack_writes() { ExitCode::from(INCOMPLETE) } else { ExitCode::SUCCESS })
+        let may_lack_writes =
+            progress.may_lack_writes() || backup.as_ref().is_some_and(|it| it.summary().may_lack_writes());
+        Ok(if may_lack_writes { ExitCode::from(INCOMPLETE) } else { ExitCode::SUCCESS })
     }
 
     fn database(&self) -> Option<Database> {
@@ -122,17 +146,20 @@ impl Export {
     }
 
     fn reader(&self, cluster: &Cluster, progress: Progress) -> CommandResult<Reader> {
-        let left_out = cluster.other_namespaces()?;
-        if !left_out.is_empty() {
-            progress.warn(format!(
-                "these namespaces are left out: {}. Export each with --namespace",
-                left_out.join(", ")
-            ));
-        }
+        warn_of_namespaces(&cluster.other_namespaces()?, &progress);
         progress.begin("exporting");
         let pattern = self.pattern.clone().map(|pattern| Bytes::from(pattern.into_vec()));
         Ok(Reader::new(cluster, ReadOptions { pattern, pace: self.transfer.pace(), progress })
             .only(self.database()))
+    }
+}
+
+fn warn_of_namespaces(left_out: &[String], progress: &Progress) {
+    if !left_out.is_empty() {
+        progress.warn(format!(
+            "these namespaces are left out: {}. Export each with --namespace",
+            left_out.join(", ")
+        ));
     }
 }
 
@@ -159,8 +186,8 @@ fn named(error: Box<dyn Error>, output: &str) -> Box<dyn Error> {
     if error.is::<io::Error>() { format!("{output}: {error}").into() } else { error }
 }
 
-fn to_stream(reader: &Reader, output: File) -> CommandResult<Exported> {
-    write_all(reader.entries(), &mut LineOutput::new(output))
+fn to_stream(mut entries: ExportedEntries<'_>, output: File) -> CommandResult<Exported> {
+    write_all(&mut entries, &mut LineOutput::new(output))
 }
 
 /// Whether a path is a device, a named pipe or an open descriptor. These must not be replaced, and may be standard output.
@@ -170,9 +197,9 @@ fn is_stream(path: &Path) -> bool {
 }
 
 /// Writes `FILE.partial` and renames it, so that a failed export neither looks complete nor destroys an earlier one.
-fn to_file(reader: &Reader, path: &Path) -> CommandResult<Exported> {
+fn to_file(mut entries: ExportedEntries<'_>, path: &Path) -> CommandResult<Exported> {
     if is_stream(path) {
-        return to_stream(reader, OpenOptions::new().append(true).open(path)?);
+        return to_stream(entries, OpenOptions::new().append(true).open(path)?);
     }
     let path = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
     let mut partial = path.clone().into_os_string();
@@ -185,7 +212,7 @@ fn to_file(reader: &Reader, path: &Path) -> CommandResult<Exported> {
     let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&partial)?;
     // Not every file system has locks.
     let _ = file.try_lock();
-    let written = write_all(reader.entries(), &mut &file).and_then(|exported| {
+    let written = write_all(&mut entries, &mut &file).and_then(|exported| {
         file.sync_all()?;
         fs::rename(&partial, &path)?;
         // The new name must outlast a power loss too. Not every folder can be opened and synced.

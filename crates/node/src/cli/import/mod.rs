@@ -88,7 +88,7 @@ pub struct Import {
 impl Import {
     /// The longest string for `--check`, which asks no cluster.
     fn checked_string_bytes(&self) -> usize {
-        clockwise_transfer::string_bytes(self.keyspace.names_namespace())
+        clockwise_transfer::string_bytes(self.keyspace.namespace().is_some())
     }
 
     /// Imports, and prints the result.

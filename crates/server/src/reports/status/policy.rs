@@ -75,6 +75,7 @@ pub(crate) fn feeds(shared: &Shared, is_shown: impl Fn(&FeedEntry) -> bool) -> V
     let (policy, known, wall_ms) =
         (shared.policy.current(), shared.feeds.get(), shared.clock.read().now.wall_ms);
     let view = |entry: &FeedEntry| FeedView {
+        id: format!("{:016x}", entry.id),
         name: entry.name.clone(),
         namespace: entry.namespace().and_then(|it| policy.namespaces.find(it)).map(|it| it.name.to_string()),
         pattern: entry.pattern.clone(),
