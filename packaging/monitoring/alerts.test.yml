@@ -154,6 +154,15 @@ tests:
         exp_samples: [{ value: 1 }]
   - interval: 1m
     input_series:
+      - { series: 'clockwise_feed_lag_seconds{job="clockwise", instance="a", feed="search"}', values: "0 901x6" }
+      - { series: 'clockwise_feed_lag_seconds{job="clockwise", instance="b", feed="search"}', values: "901x7" }
+    alert_rule_test: [{ alertname: ClockwiseFeedIsBehind, eval_time: 5m }]
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="ClockwiseFeedIsBehind", alertstate="firing"})
+        eval_time: 6m
+        exp_samples: [{ value: 1 }]
+  - interval: 1m
+    input_series:
       - { series: 'clockwise_tls_certificate_expiry_timestamp_seconds{job="clockwise", instance="a", serial="1"}', values: "604900x7" }
     alert_rule_test: [{ alertname: ClockwiseCertificateExpires, eval_time: 5m }]
     promql_expr_test:

@@ -217,7 +217,7 @@ fn run_seeds(arguments: &Arguments, bug: Bug) -> bool {
         "            {} attached proposals, {} of them declined, {} reads under a lease",
         totals.attached[0], totals.attached[1], totals.local_reads
     );
-    let ProbeStats { outages, longest_us, snapshots, at_limit } = totals.probes;
+    let ProbeStats { outages, longest_us, snapshots, at_limit, .. } = totals.probes;
     println!(
         "probes      {outages} outages, longest wait {} ms, {snapshots} snapshots, {at_limit} writes at a size limit",
         longest_us / 1_000

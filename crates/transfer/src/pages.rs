@@ -88,7 +88,8 @@ impl PageShelf {
             return Ok(None);
         };
         let mut leaves = LeafJoiner::default();
-        while let Some((number, version)) = walk.wanted_versions().next() {
+        let next = |walk: &LeafWalk| walk.wanted_versions().next();
+        while let Some((number, version)) = next(&walk) {
             let Some(items) = walk.take(&self.page([root.generation(), number, version])?) else {
                 return Ok(None);
             };

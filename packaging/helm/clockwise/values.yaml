@@ -120,6 +120,8 @@ jobResources:
 
 backup:
   enabled: false
+  # One pod that adds a point every 10 seconds, instead of the jobs of `schedule`.
+  continuous: false
   schedule: "17 3 * * *"
   # A job fails after this time, also if its pod never starts. No other backup starts while a job runs.
   deadlineSeconds: 82800
@@ -128,6 +130,8 @@ backup:
   existingClaim: ""
   keepDaily: 7
   keepWeekly: 4
+  # How far back the points of a continuous backup go, such as 7d. The default is 24 hours.
+  keepWindow: ""
   # Most bytes to read in a second, such as 20MiB.
   pace: ""
   s3:

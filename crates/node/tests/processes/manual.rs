@@ -89,8 +89,10 @@ fn compare_metrics(not_awaited: &[&str]) {
     cluster.wait_until_all_meet();
     crate::harness::add_namespace(cluster.plain(0), "app").say("SET k v");
     assert_eq!(cluster.call_when_able(0, &["CW.NAMESPACE", "SET", "app", "MAXBYTES", "10000000"]), ok());
+    assert_eq!(cluster.call_when_able(0, &["CW.CHANGES", "ADD", "search"]), ok());
     let mut seen = Names::from_iter(not_awaited.iter().map(|name| (*name).to_owned()));
     watch(&cluster, 4, &manual, &WITH_ONE_DOWN, &mut seen);
+    assert_eq!(cluster.call_when_able(0, &["CW.CHANGES", "REMOVE", "search"]), ok());
     cluster.kill(3);
     // The others hold hints for it, and keep tombstones until it is back.
     for key in (0..KEYS).map(|key| format!("key-{key}")) {

@@ -63,7 +63,7 @@ fn sample<const LABELS: usize>(labels: [(&'static str, &str); LABELS], value: u6
 fn feeds(status: &StatusView) -> [Family; 2] {
     let family = |name, help, value: fn(&FeedView) -> SampleValue| {
         let sample = |it: &FeedView| {
-            Sample::new([("feed", &it.name), ("namespace", it.namespace.as_deref().unwrap_or(""))], value(it))
+            Sample::new([("feed", &it.name), ("keyspace", it.namespace.as_deref().unwrap_or(""))], value(it))
         };
         Family::new(name, help, status.feeds.iter().map(sample))
     };

@@ -151,6 +151,13 @@ groups:
         annotations:
           summary: "{{ $labels.job }} has no backup of the last 26 hours"
           description: "Read the log of the last `clockwise backup`, or schedule backups. See docs/operate/monitoring.md#alerts."
+      - alert: ClockwiseFeedIsBehind
+        expr: min by (namespace, job, feed, keyspace) (clockwise_feed_lag_seconds{job=~".*clockwise.*"}) > 900
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The change feed {{ $labels.feed }} of {{ $labels.job }} is behind by {{ $value | humanizeDuration }}"
+          description: "Start its consumer or the continuous backup, or remove the feed. See docs/operate/monitoring.md#alerts."
       - alert: ClockwiseCertificateExpires
         expr: >-
           clockwise_tls_certificate_expiry_timestamp_seconds{job=~".*clockwise.*"} - time() < 7 * 86400

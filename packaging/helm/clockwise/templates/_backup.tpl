@@ -4,6 +4,7 @@
 {{- $restores := eq $command "restore" -}}
 {{- with first . -}}
 {{- $backup := .Values.backup -}}
+{{- $continues := and $backup.continuous (not $restores) -}}
 {{- $place := $backup.to | default "/backups/clockwise" -}}
 {{- $tls := .Values.tls.existingSecret -}}
 {{- $client := and (not $restores) (include "clockwise.clientSecret" .) -}}
@@ -20,13 +21,15 @@ spec:
   {{- with $backup.serviceAccountName }}
   serviceAccountName: {{ quote . }}
   {{- end }}
-  restartPolicy: Never
+  restartPolicy: {{ if $continues }}Always{{ else }}Never{{ end }}
   containers:
     - name: {{ $command }}
       {{- include "clockwise.container" . | nindent 6 }}
       {{- $args := list $command }}
       {{- if $restores }}
       {{- $args = concat $args (list "--from" $place) (.Values.restore.flags | default list) }}
+      {{- else if $continues }}
+      {{- $args = append $args "--continuous" }}
       {{- end }}
       args: {{ concat $args ($backup.s3.flags | default list) | toJson }}
       env:
@@ -40,6 +43,7 @@ spec:
           "BACKUP_TO" $place
           "BACKUP_KEEP_DAILY" (int $backup.keepDaily)
           "BACKUP_KEEP_WEEKLY" (int $backup.keepWeekly)
+          "BACKUP_KEEP_WINDOW" $backup.keepWindow
           "BACKUP_PACE" $backup.pace
           "BACKUP_KEY_FILE" (and $backup.keySecret "/etc/clockwise/key/key")
           "S3_ENDPOINT" $backup.s3.endpoint

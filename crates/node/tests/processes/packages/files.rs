@@ -121,7 +121,7 @@ fn systemd_accepts_the_units_and_finds_them_hardened() {
         return;
     }
     let folder = tempfile::tempdir().unwrap();
-    let units = ["clockwise.service", "clockwise-backup.service", "clockwise-backup.timer"].map(|name| {
+    let units = ["clockwise.service", "clockwise-backup.service", "clockwise-continuous-backup.service", "clockwise-backup.timer"].map(|name| {
         // `verify` looks for the program.
         let text = fs::read_to_string(FILES.join("systemd").join(name)).unwrap();
         fs::write(folder.path().join(name), text.replace("/usr/bin/", &format!("{}/bin/", FILES.display())))
@@ -133,7 +133,7 @@ fn systemd_accepts_the_units_and_finds_them_hardened() {
     // An exposure of at most 2.0 of 10.
     run(Command::new("systemd-analyze")
         .args(["security", "--offline=true", "--threshold=20"])
-        .args(&units[..2]));
+        .args(&units[..3]));
 }
 
 #[test]
