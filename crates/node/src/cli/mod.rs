@@ -121,7 +121,7 @@ enum Command {
     /// Restore a backup into a running cluster, or copies into new data folders
     Restore(Box<restore::Restore>),
     /// Write the keys of a cluster as JSON lines, or into a Redis
-    Export(export::Export),
+    Export(Box<export::Export>),
     /// Write keys from JSON lines, a CSV or RDB file, or a running Redis into a cluster
     Import(Box<import::Import>),
     /// Check a backup, or the data folder of a stopped server, for damage

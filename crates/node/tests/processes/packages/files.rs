@@ -121,7 +121,13 @@ fn systemd_accepts_the_units_and_finds_them_hardened() {
         return;
     }
     let folder = tempfile::tempdir().unwrap();
-    let units = ["clockwise.service", "clockwise-backup.service", "clockwise-continuous-backup.service", "clockwise-backup.timer"].map(|name| {
+    let units = [
+        "clockwise.service",
+        "clockwise-backup.service",
+        "clockwise-continuous-backup.service",
+        "clockwise-backup.timer",
+    ]
+    .map(|name| {
         // `verify` looks for the program.
         let text = fs::read_to_string(FILES.join("systemd").join(name)).unwrap();
         fs::write(folder.path().join(name), text.replace("/usr/bin/", &format!("{}/bin/", FILES.display())))

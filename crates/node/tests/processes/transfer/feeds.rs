@@ -32,7 +32,9 @@ impl Copy {
                 (_, Some(tree), Some(page)) => keep_later(&mut self.pages, (tree, page), line),
                 (_, Some(tree), None) => self.pages.retain(|(of, _), _| *of != tree),
                 _ if line["flushed"] == true => {
-                    self.keys.retain(|(of, _), it| Some(*of) != db || it["version"].as_str() >= line["version"].as_str());
+                    self.keys.retain(|(of, _), it| {
+                        Some(*of) != db || it["version"].as_str() >= line["version"].as_str()
+                    });
                 }
                 _ => assert!(line["position"].is_string(), "{line}"),
             }
@@ -41,7 +43,9 @@ impl Copy {
 
     fn value(&self, line: &Value) -> Value {
         let Some(pages) = line["pages"].as_array() else { return line["value"].clone() };
-        let page = |number: &Value| self.value(&self.pages[&(line["tree"].as_str().unwrap().to_owned(), number.as_u64().unwrap())]);
+        let page = |number: &Value| {
+            self.value(&self.pages[&(line["tree"].as_str().unwrap().to_owned(), number.as_u64().unwrap())])
+        };
         let joined = pages.iter().map(page).reduce(|all, more| match (all, more) {
             (Value::Array(all), Value::Array(more)) => Value::Array([all, more].concat()),
             (Value::Object(all), Value::Object(more)) => Value::Object(all.into_iter().chain(more).collect()),
@@ -56,18 +60,25 @@ impl Copy {
     /// Compares the values that do not expire soon with an export.
     #[track_caller]
     fn assert_equals(&self, export: &str) {
-        let is_lasting = |line: &Value| line["deleted"] != true && line["expires_at_ms"].as_u64().is_none_or(|it| it == LATER_MS);
+        let is_lasting = |line: &Value| {
+            line["deleted"] != true && line["expires_at_ms"].as_u64().is_none_or(|it| it == LATER_MS)
+        };
         let state = |line: &Value| (line["type"].clone(), self.value(line), line["expires_at_ms"].clone());
         let name = |line: &Value| (line["db"].as_u64().unwrap(), line["key"].as_str().unwrap().to_owned());
-        let expected = BTreeMap::from_iter(export.lines().map(json).filter(is_lasting).map(|it| (name(&it), state(&it))));
-        let found = BTreeMap::from_iter(self.keys.values().filter(|it| is_lasting(it)).map(|it| (name(it), state(it))));
+        let expected = BTreeMap::from_iter(
+            export.lines().map(json).filter(is_lasting).map(|it| (name(&it), state(&it))),
+        );
+        let found = BTreeMap::from_iter(
+            self.keys.values().filter(|it| is_lasting(it)).map(|it| (name(it), state(it))),
+        );
         let differing = expected.keys().chain(found.keys()).find(|key| expected.get(key) != found.get(key));
         assert_eq!(differing.map(|key| (key, expected.get(key), found.get(key))), None);
     }
 }
 
 fn changed_keys(text: &str) -> Vec<String> {
-    let mut keys = Vec::from_iter(text.lines().filter_map(|line| Some(json(line)["key"].as_str()?.to_owned())));
+    let mut keys =
+        Vec::from_iter(text.lines().filter_map(|line| Some(json(line)["key"].as_str()?.to_owned())));
     keys.sort();
     keys.dedup();
     keys
@@ -88,10 +99,15 @@ fn a_feed_is_read_through_every_interface() {
         say(&mut pipe, line);
     }
 
-    let Reply::Array(reply) = say(&mut pipe, "CW.CHANGES READ search FROM START BLOCK 5000") else { panic!() };
+    let Reply::Array(reply) = say(&mut pipe, "CW.CHANGES READ search FROM START BLOCK 5000") else {
+        panic!()
+    };
     assert_eq!(reply[1].as_elements().unwrap().len(), 2, "{reply:?}");
     let page = http::get(cluster.http(0), "/v1/changes/search?block=5000", &[]).json();
-    assert!(page["changes"].as_array().unwrap().iter().any(|it| it["value"] == json(r#"{"name":"kettle"}"#)), "{page}");
+    assert!(
+        page["changes"].as_array().unwrap().iter().any(|it| it["value"] == json(r#"{"name":"kettle"}"#)),
+        "{page}"
+    );
     assert_eq!(changed_keys(&read(&["--no-ack"])), ["product:1", "product:2"]);
     let halves = ["0-8191", "8192-16383"].map(|slots| read(&["--no-ack", "--from-start", "--slots", slots]));
     assert_eq!(changed_keys(&halves.concat()), ["product:1", "product:old"]);
@@ -109,7 +125,12 @@ fn a_feed_is_read_through_every_interface() {
     say(&mut pipe, "ACL SETUSER narrow on nopass +@read ~product:1*");
     let mut narrow = connect(cluster.plain(0));
     say(&mut narrow, "AUTH narrow any");
-    for (line, code) in [("READ search", "NOPERM"), ("ADD own", "NOPERM"), ("READ search FROM x", "damaged"), ("READ no", "NOFEED")] {
+    for (line, code) in [
+        ("READ search", "NOPERM"),
+        ("ADD own", "NOPERM"),
+        ("READ search FROM x", "damaged"),
+        ("READ no", "NOFEED"),
+    ] {
         let reply = format!("{:?}", narrow.say(&format!("CW.CHANGES {line}")).unwrap());
         assert!(reply.contains(code), "{line}: {reply}");
     }
@@ -122,7 +143,9 @@ fn a_feed_is_read_through_every_interface() {
 fn one_changed_field_of_a_large_hash_is_one_page_and_a_flush_one_line() {
     let cluster = TestCluster::ready(1, &FLAGS);
     let (mut app, mut copy) = (add_namespace(cluster.plain(0), "app"), Copy::default());
-    let run = |words: &str| succeed(cluster.cluster(0), &Vec::from_iter(words.split(' ').chain(["--namespace", "app"])));
+    let run = |words: &str| {
+        succeed(cluster.cluster(0), &Vec::from_iter(words.split(' ').chain(["--namespace", "app"])))
+    };
     app.say(&format!("HSET draft{}", fields(3_000)));
     run("changes add all --match live*");
     let mut step = |command: &str| {
@@ -148,7 +171,9 @@ fn a_feed_keeps_deletes_until_it_ends_by_its_retention() {
     say(&mut pipe, "SET k v");
     say(&mut pipe, "DEL k");
     sleep(Duration::from_secs(45));
-    assert!(succeed(server, &["changes", "read", "patient", "--once"]).contains(r#""key":"k","deleted":true"#));
+    assert!(
+        succeed(server, &["changes", "read", "patient", "--once"]).contains(r#""key":"k","deleted":true"#)
+    );
     run(server, &["changes", "read", "short", "--once"]).assert_err(1, "retention of 2");
     assert_eq!(http::get(cluster.http(0), "/v1/changes/short", &[]).status, 410);
     assert_eq!(cluster.metric_with(2, "clockwise_feed_ended{", "short"), 1.0);
@@ -175,9 +200,13 @@ fn write_until(is_done: &AtomicBool, servers: &[SocketAddr], prefix: &str) {
             _ => format!("SET k{key} {value}"),
         };
         let is_new = pipe.is_none();
-        pipe = pipe.or_else(|| Pipe::with_patience(servers[rng.usize(..servers.len())], Duration::from_secs(20)).ok());
+        pipe = pipe.or_else(|| {
+            Pipe::with_patience(servers[rng.usize(..servers.len())], Duration::from_secs(20)).ok()
+        });
         let lines = if is_new { format!("CW.NAMESPACE USE{prefix}") } else { lines };
-        pipe.take_if(|pipe| lines.split(';').any(|line| pipe.say(line).map_or(true, |reply| is_new && reply != ok())));
+        pipe.take_if(|pipe| {
+            lines.split(';').any(|line| pipe.say(line).map_or(true, |reply| is_new && reply != ok()))
+        });
         sleep(Duration::from_millis(2));
     }
 }
@@ -191,9 +220,11 @@ fn a_consumers_copy_equals_the_cluster_after_crashes_a_lost_disk_and_a_join() {
     let first = Vec::from_iter((0..3).map(|server| cluster.cluster(server).to_string()));
     finish(["init", "--server", &first[0], "--server", &first[1], "--server", &first[2]]).assert_ok();
     add_namespace(cluster.plain(0), "app");
-    let (servers, plain, folder) = (first.join(","), [0, 1, 2].map(|it| cluster.plain(it)), cluster.folder.path().to_owned());
+    let (servers, plain, folder) =
+        (first.join(","), [0, 1, 2].map(|it| cluster.plain(it)), cluster.folder.path().to_owned());
     let keyspaces: [&[&str]; 2] = [&["--server", &servers], &["--server", &servers, "--namespace", "app"]];
-    let operate = |words: &str, keyspace: &[&str]| finish(words.split(' ').chain(keyspace.iter().copied())).assert_ok();
+    let operate =
+        |words: &str, keyspace: &[&str]| finish(words.split(' ').chain(keyspace.iter().copied())).assert_ok();
     let (is_done, mut copies) = (AtomicBool::new(false), [Copy::default(), Copy::default()]);
     thread::scope(|scope| {
         let _ = ["", " app"].map(|prefix| scope.spawn(|| write_until(&is_done, &plain, prefix)));
@@ -206,7 +237,8 @@ fn a_consumers_copy_equals_the_cluster_after_crashes_a_lost_disk_and_a_join() {
             operate("wait --for healthy --timeout-ms 2m", keyspaces[0]);
             cluster.kill(2);
             std::fs::remove_dir_all(cluster.data(2)).unwrap();
-            finish(["rejoin", "s3", "--data", cluster.data(2).to_str().unwrap(), "--server", &first[0]]).assert_ok();
+            finish(["rejoin", "s3", "--data", cluster.data(2).to_str().unwrap(), "--server", &first[0]])
+                .assert_ok();
             cluster.start(2, &[]);
             operate("wait --for healthy --timeout-ms 2m", keyspaces[0]);
             cluster.start(3, &[]);
@@ -224,7 +256,12 @@ fn a_consumers_copy_equals_the_cluster_after_crashes_a_lost_disk_and_a_join() {
             copy.apply(&operate("changes read all --from-start --once", keyspace));
         }
         for round in (0..).take_while(|_| !faults.is_finished()) {
-            let start = |at: usize| Process::start(clockwise().args(["changes", "read", "all"]).args(keyspaces[at]), &folder.join(format!("consumer{at}-{round}.log")));
+            let start = |at: usize| {
+                Process::start(
+                    clockwise().args(["changes", "read", "all"]).args(keyspaces[at]),
+                    &folder.join(format!("consumer{at}-{round}.log")),
+                )
+            };
             let consumers = [0, 1].map(start);
             sleep(Duration::from_millis(fastrand::u64(500..6_000)));
             for (mut consumer, copy) in consumers.into_iter().zip(&mut copies) {
@@ -252,7 +289,8 @@ fn a_consumers_copy_equals_the_cluster_after_crashes_a_lost_disk_and_a_join() {
 fn timed_a_change_reaches_a_consumer_within_a_second() {
     const WRITES: usize = 1_000;
     let cluster = TestCluster::ready(3, &FLAGS);
-    let (mut writer, mut reader, began) = (connect(cluster.plain(0)), connect(cluster.plain(1)), Instant::now());
+    let (mut writer, mut reader, began) =
+        (connect(cluster.plain(0)), connect(cluster.plain(1)), Instant::now());
     succeed(cluster.cluster(1), &["changes", "add", "all"]);
     let (mut delays_us, mut from) = (BTreeMap::new(), String::new());
     thread::scope(|scope| {
@@ -263,7 +301,10 @@ fn timed_a_change_reaches_a_consumer_within_a_second() {
             }
         });
         while delays_us.len() < WRITES && began.elapsed() < PATIENCE {
-            let Reply::Array(reply) = say(&mut reader, &format!("CW.CHANGES READ all BLOCK 1000{from}")) else { panic!() };
+            let Reply::Array(reply) = say(&mut reader, &format!("CW.CHANGES READ all BLOCK 1000{from}"))
+            else {
+                panic!()
+            };
             from = format!(" FROM {}", String::from_utf8_lossy(reply[0].as_bytes().unwrap()));
             for line in reply[1].as_elements().unwrap() {
                 let line: Value = serde_json::from_slice(line.as_bytes().unwrap()).unwrap();

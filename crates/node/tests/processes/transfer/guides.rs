@@ -13,18 +13,29 @@ fn follow(page: &str) {
         save(&cluster, "index.py", rest.split_once("```").unwrap().0);
     }
     let (folder, program, mut background) = (cluster.folder.path(), clockwise(), Vec::new());
-    std::os::unix::fs::symlink(Path::new(program.get_program()).canonicalize().unwrap(), folder.join("clockwise")).unwrap();
+    std::os::unix::fs::symlink(
+        Path::new(program.get_program()).canonicalize().unwrap(),
+        folder.join("clockwise"),
+    )
+    .unwrap();
     for Example { command, shown } in examples(page) {
         let mut shell = Command::new("bash");
-        shell.current_dir(folder).env("CLOCKWISE_SERVER", cluster.cluster(0).to_string()).args(["-eo", "pipefail", "-c"]);
+        shell
+            .current_dir(folder)
+            .env("CLOCKWISE_SERVER", cluster.cluster(0).to_string())
+            .args(["-eo", "pipefail", "-c"]);
         shell.env("PATH", format!("{}:{}", folder.display(), std::env::var("PATH").unwrap()));
         if let Some(command) = command.strip_suffix('&') {
-            background.push(Process::start(shell.arg(format!("exec {command}")), &folder.join("terminal.log")));
+            background
+                .push(Process::start(shell.arg(format!("exec {command}")), &folder.join("terminal.log")));
             continue;
         }
         let output = shell.arg(command).output().unwrap();
         let text = String::from_utf8([output.stderr, output.stdout].concat()).unwrap();
-        assert!(output.status.success() && shows(&shown, &text, &mut Default::default()), "$ {command}\n{text}");
+        assert!(
+            output.status.success() && shows(&shown, &text, &mut Default::default()),
+            "$ {command}\n{text}"
+        );
     }
 }
 

@@ -41,16 +41,29 @@ fn next_point(location: &str) -> u64 {
 
 fn continuous(cluster: &TestCluster, location: &str, more: &[&str]) -> Process {
     let mut command = clockwise();
-    command.args(["backup", "--continuous", "--every", "100ms", "--to", location, "--server", &cluster.cluster(0).to_string()]);
+    command.args([
+        "backup",
+        "--continuous",
+        "--every",
+        "100ms",
+        "--to",
+        location,
+        "--server",
+        &cluster.cluster(0).to_string(),
+    ]);
     Process::start(command.args(more), &cluster.folder.path().join("backup.log"))
 }
 
 #[test]
 fn an_incremental_backup_reads_only_the_changes() {
     let cluster = TestCluster::ready(1, &FLAGS);
-    let (location, mut pipe) = (cluster.folder.path().join("backups").display().to_string(), connect(cluster.plain(0)));
+    let (location, mut pipe) =
+        (cluster.folder.path().join("backups").display().to_string(), connect(cluster.plain(0)));
     let back_up = || json(&succeed(cluster.cluster(0), &["backup", "--to", &location, "--json"]));
-    import(&cluster, &String::from_iter((0..500).map(|at| plain_line(&format!("{{{}}}{at}", at % 7), "old"))));
+    import(
+        &cluster,
+        &String::from_iter((0..500).map(|at| plain_line(&format!("{{{}}}{at}", at % 7), "old"))),
+    );
     let mut app = add_namespace(cluster.plain(0), "app");
     app.say("MSET a 1 b 2 c 3");
     let full = back_up()["id"].take();
@@ -61,7 +74,13 @@ fn an_incremental_backup_reads_only_the_changes() {
     ["SET {0}0 new", "DEL {1}1", "SET added 1"].into_iter().for_each(|line| drop(say(&mut pipe, line)));
     app.say("DEL b");
     let next = back_up();
-    assert!(next["keys"] == 502 && next["changed_keys"] == 2 && next["deleted_keys"] == 2 && next["full"] == false, "{next}");
+    assert!(
+        next["keys"] == 502
+            && next["changed_keys"] == 2
+            && next["deleted_keys"] == 2
+            && next["full"] == false,
+        "{next}"
+    );
     std::fs::write(&index, bytes).unwrap();
     app.say("FLUSHDB");
     app.say("SET d 4");
@@ -74,32 +93,59 @@ fn an_incremental_backup_reads_only_the_changes() {
 #[test]
 fn a_restore_to_a_point_undoes_later_writes_and_a_large_hash_is_stored_by_its_pages() {
     let cluster = TestCluster::ready(1, &FLAGS);
-    let (location, server) = (cluster.folder.path().join("backups").display().to_string(), cluster.cluster(0));
+    let (location, server) =
+        (cluster.folder.path().join("backups").display().to_string(), cluster.cluster(0));
     let mut app = add_namespace(cluster.plain(0), "app");
-    let random = String::from_iter((0..4_000).map(|at| format!(" f{at} {:x}{:x}", fastrand::u128(..), fastrand::u128(..))));
+    let random = String::from_iter(
+        (0..4_000).map(|at| format!(" f{at} {:x}{:x}", fastrand::u128(..), fastrand::u128(..))),
+    );
     app.say(&format!("HSET price:all{random}"));
     app.say("MSET price:1 10 price:2 20 other 1");
     let _backup = continuous(&cluster, &location, &[]);
     let mut stored = [0, 1, 2].map(|at| {
         app.say(&format!("HSET price:all f{at} changed"));
         next_point(&location);
-        let sizes = std::fs::read_dir(&location).unwrap().flatten().filter_map(|it| it.path().join("data-000000").metadata().ok());
+        let sizes = std::fs::read_dir(&location)
+            .unwrap()
+            .flatten()
+            .filter_map(|it| it.path().join("data-000000").metadata().ok());
         sizes.filter(|it| it.len() > 100_000).count()
     });
     stored.sort_unstable();
-    assert!(stored[2] <= 3, "the hash is in the backup, in the first point, and perhaps in a merged run: {stored:?}");
+    assert!(
+        stored[2] <= 3,
+        "the hash is in the backup, in the first point, and perhaps in a merged run: {stored:?}"
+    );
     let export = || succeed(server, &["export", "--namespace", "app", "--match", "price:*"]);
     let (good, at) = (export(), time(next_point(&location)));
-    ["MSET price:1 0 price:3 0 other 2", "DEL price:2", "HDEL price:all f9"].into_iter().for_each(|line| drop(app.say(line)));
+    ["MSET price:1 0 price:3 0 other 2", "DEL price:2", "HDEL price:all f9"]
+        .into_iter()
+        .for_each(|line| drop(app.say(line)));
     next_point(&location);
     let (bad, flags) = (export(), ["--at", &at, "--namespace", "app", "--match", "price:*"]);
-    let restore = |more: &str| json(&succeed(server, &[&["restore", "--from", &location, "--merge", "--delete-extra", "--json", more], &flags[..]].concat()));
+    let restore = |more: &str| {
+        json(&succeed(
+            server,
+            &[&["restore", "--from", &location, "--merge", "--delete-extra", "--json", more], &flags[..]]
+                .concat(),
+        ))
+    };
     let planned = restore("--dry-run");
-    assert_eq!(["missing", "changed", "extra"].map(|kind| planned["differences"][kind][0].clone()), [1, 2, 1], "{planned}");
+    assert_eq!(
+        ["missing", "changed", "extra"].map(|kind| planned["differences"][kind][0].clone()),
+        [1, 2, 1],
+        "{planned}"
+    );
     assert_eq!(export(), bad);
     assert_eq!(restore("--quiet")["backup"]["id"], planned["backup"]["id"]);
     assert_eq!(export(), good);
-    assert_eq!(saved(&location, &["--namespace", "app", "--match", "price:*", "--id", planned["backup"]["id"].as_str().unwrap()]), good);
+    assert_eq!(
+        saved(
+            &location,
+            &["--namespace", "app", "--match", "price:*", "--id", planned["backup"]["id"].as_str().unwrap()]
+        ),
+        good
+    );
     assert_eq!(app.text("GET other"), "2");
 }
 
@@ -127,9 +173,14 @@ fn each_point_is_one_moment_although_servers_and_the_backup_crash() {
     let key = save(&cluster, "key", "0123456789abcdef0123456789abcdef");
     add_namespace(cluster.plain(0), "app");
     let password = save(&cluster, "password", "a-long-enough-password");
-    succeed(cluster.cluster(0), &["user", "add", "nightly", "--role", "backup", "--new-password-file", &password]);
-    let flags = ["--base-every", "25s", "--key-file", &key, "--user", "nightly", "--password-file", &password];
-    let (mut backup, mut inside, is_done) = (continuous(&cluster, &location, &flags), connect(cluster.plain(0)), AtomicBool::new(false));
+    succeed(
+        cluster.cluster(0),
+        &["user", "add", "nightly", "--role", "backup", "--new-password-file", &password],
+    );
+    let flags =
+        ["--base-every", "25s", "--key-file", &key, "--user", "nightly", "--password-file", &password];
+    let (mut backup, mut inside, is_done) =
+        (continuous(&cluster, &location, &flags), connect(cluster.plain(0)), AtomicBool::new(false));
     say(&mut inside, "CW.NAMESPACE USE app");
     let (pipes, began_ms) = ([connect(cluster.plain(0)), inside], next_point(&location));
     let ledgers = thread::scope(|scope| {
@@ -152,15 +203,22 @@ fn each_point_is_one_moment_although_servers_and_the_backup_crash() {
     });
     let ended_ms = next_point(&location);
     let keyspaces: [&[&str]; 2] = [&[], &["--namespace", "app"]];
-    let at = |at_ms: u64, keyspace: &[&str]| saved(&location, &[&["--key-file", &key, "--at", &time(at_ms)], keyspace].concat());
+    let at = |at_ms: u64, keyspace: &[&str]| {
+        saved(&location, &[&["--key-file", &key, "--at", &time(at_ms)], keyspace].concat())
+    };
     for (keyspace, ledger) in keyspaces.into_iter().zip(ledgers) {
         for at_ms in (began_ms..ended_ms).step_by(1_777) {
             let lines = Vec::from_iter(at(at_ms, keyspace).lines().map(json));
-            let values = |prefix| lines.iter().filter(move |it| it["key"].as_str().unwrap().starts_with(prefix));
-            let sum = |prefix| values(prefix).map(|it| it["value"].as_str().unwrap().parse::<i64>().unwrap()).sum::<i64>();
+            let values =
+                |prefix| lines.iter().filter(move |it| it["key"].as_str().unwrap().starts_with(prefix));
+            let sum = |prefix| {
+                values(prefix).map(|it| it["value"].as_str().unwrap().parse::<i64>().unwrap()).sum::<i64>()
+            };
             let count = sum("count") as u64;
             assert_eq!(sum("account:"), 0, "a transaction is there in part at {at_ms}");
-            let wrong = ledger.iter().find(|(number, sent_ms, done_ms)| if *number <= count { *sent_ms > at_ms } else { done_ms + 15_000 < at_ms });
+            let wrong = ledger.iter().find(|(number, sent_ms, done_ms)| {
+                if *number <= count { *sent_ms > at_ms } else { done_ms + 15_000 < at_ms }
+            });
             assert_eq!(wrong, None, "the count is {count} at {at_ms}");
         }
         assert_eq!(at(ended_ms, keyspace), succeed(cluster.cluster(0), &[&["export"], keyspace].concat()));
