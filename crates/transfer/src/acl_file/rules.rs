@@ -4,7 +4,7 @@ use clockwise_commands::{COMMANDS, Category, CommandSpec, find};
 use clockwise_policy::{Rules, User, Users};
 
 /// Commands that the author of rules for Redis 7 could not forbid, and the commands that do the same there.
-const EQUIVALENTS: [(&[&str], &[&str]); 9] = [
+const EQUIVALENTS: [(&[&str], &[&str]); 10] = [
     (&["cw.get"], &["get"]),
     (&["cw.read", "cw.dump", "cw.fetch", "cw.explain", "cw.snapshot"], &["get", "dump"]),
     (&["cw.set"], &["set"]),
@@ -12,6 +12,7 @@ const EQUIVALENTS: [(&[&str], &[&str]); 9] = [
     (&["cw.del", "delifeq"], &["del", "get"]),
     (&["hgetdel"], &["hdel", "hget"]),
     (&["cw.load"], &["restore"]),
+    (&["cw.put"], &["set", "restore"]),
     (&["cw.list", "cw.keys"], &["scan"]),
     (&["cw.status", "cw.identify"], &["info", "client|list"]),
     // These give no right of their own.

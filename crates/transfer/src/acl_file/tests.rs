@@ -52,6 +52,8 @@ fn no_user_gains_a_right() {
         ("+@all -del -unlink -getdel", "cw.set", "cw.del delifeq", 0),
         ("+@all -config -acl", "cw.del", "cw.config|set cw.policy cw.change|begin", 0),
         ("+@all -@dangerous -json.del", "cw.get", "cw.load", 0),
+        ("+@all -set", "cw.load", "cw.set cw.put", 0),
+        ("+@all -restore", "cw.set", "cw.load cw.put", 0),
         ("+@read -get +@connection", "hget", "cw.get cw.dump cw.status", 0),
         ("+cw.del +hgetex +@json +@array", "cw.del", "del", 0),
         ("+get (~b:* +set +del ) +json.get", "get", "set del", 2),
