@@ -153,6 +153,10 @@ pub const SCRUB_RECORDS: Knob = knob!(SCRUB_RECORDS, 1_000, 1..=8);
 pub const SCRUB_BYTES: Knob = knob!(SCRUB_BYTES, 256 * 1024, 2..=1_024);
 /// How fast slots are read for more or fewer leaves or ranges, while the shard serves clients.
 pub const RESIZE_RECORDS_PER_MS: Knob = knob!(RESIZE_RECORDS_PER_MS, 40, 1..=4);
+/// A load is filling a large slot if that has grown by more than this many keys in a second, ...
+pub const FILLING_KEYS: Knob<u64> = knob!(FILLING_KEYS, 1_000, 2..=64);
+/// ... and by more than one in this many. So a steady load counts for this many seconds.
+pub const FILLING_PART: Knob<u64> = knob!(FILLING_PART, 128, 2..=8);
 /// Pause between two pages of the regular scrub, in milliseconds.
 pub const SCRUB_PAUSE_MS: u64 = 1_000;
 /// The regular scrub waits for at most this many pauses for a page that would close a memtable.

@@ -3,6 +3,7 @@
 //!
 //! - **Urgent:** a slot whose sums are not known is counted without delay. So is one whose leaves or ranges have become too full or too
 //!   empty, but such a *resize* is rate-limited while the shard serves clients: all slots of a shard grow alike, and are due together.
+//!   While a load fills a large slot, its resize waits: each page would close a memtable, and the result would soon be outdated.
 //! - **Regular:** all slots are counted in turn, to find bit rot and bugs. [`ScrubPace`] says how fast.
 //!
 //! A recount is exact although writes continue. It adds up the pages, each a snapshot from when it was requested, and all later changes to
@@ -12,8 +13,8 @@ use super::{Context, scrub_pace::ScrubPace, size};
 use crate::{
     bug::Bug,
     limits::{
-        RESIZE_RECORDS_PER_MS, SCRUB_AGAIN_MS, SCRUB_BYTES, SCRUB_PAUSE_MS, SCRUB_RECORDS, SCRUB_WAITING,
-        TREE_DEPTH_LEAST,
+        FILLING_KEYS, FILLING_PART, RESIZE_RECORDS_PER_MS, SCRUB_AGAIN_MS, SCRUB_BYTES, SCRUB_PAUSE_MS,
+        SCRUB_RECORDS, SCRUB_WAITING, TREE_DEPTH_LEAST,
     },
     local::replica::places,
     protocol::{outbox::Event, task::Step},
@@ -32,6 +33,7 @@ use alloc::{
     vec::Vec,
 };
 use bytes::Bytes;
+use core::mem::take;
 
 /// A change to a key that is not counted yet. It is added to the count if the page being read reaches the key.
 #[derive(Debug)]
@@ -75,6 +77,10 @@ pub(crate) struct Trees {
     resize_ms: u64,
     /// When to look for large slots again.
     large_ms: u64,
+    /// The keys of each large slot at the last look.
+    large_keys: BTreeMap<Slot, u64>,
+    /// The large slots that had grown fast before that look.
+    filling: BTreeSet<Slot>,
     /// The place after the last slot of the regular count.
     next: usize,
     pace: ScrubPace,
@@ -135,7 +141,7 @@ impl Trees {
 
     /// Records changed since the last call.
     pub(crate) fn take_changes(cx: &mut Context<'_>) -> u64 {
-        core::mem::take(&mut cx.replica.trees.changes)
+        take(&mut cx.replica.trees.changes)
     }
 
     /// Returns what the change of a record adds to the sums of its slot. Also applies the change to a running count of the slot.
@@ -235,8 +241,9 @@ impl Trees {
         let trees = &mut cx.replica.trees;
         let is_awaited = !trees.suspects.is_empty() || !trees.presized.is_empty();
         let resize_waits = cx.load.serving && cx.now.mono_ms < trees.resize_ms && !is_awaited;
+        // The first ranges of a slot are needed soon, and their count must overtake a load in key order.
         if let Some(count) = trees.urgent.as_mut().filter(|count| count.job.is_none())
-            && !(count.is_resize && resize_waits)
+            && !(count.is_resize && resize_waits && !trees.filling.contains(&count.slot))
         {
             count.ask(cx.store);
         }
@@ -247,12 +254,27 @@ impl Trees {
         if cx.now.mono_ms < cx.replica.trees.large_ms {
             return;
         }
+        let (before, filled) = (take(&mut cx.replica.trees.large_keys), take(&mut cx.replica.trees.filling));
         for slot in cx.store.large_slots(cx.config.capacity.large_slot_keys) {
-            if cx.replica.trees.due.len() < SCRUB_WAITING.get() && Trees::needs_other_ranges(slot, cx) {
+            let keys = cx.store.live(slot);
+            cx.replica.trees.large_keys.insert(slot, keys);
+            if before.get(&slot).is_some_and(|it| keys > it + FILLING_KEYS.get().max(it / FILLING_PART.get()))
+            {
+                cx.replica.trees.filling.insert(slot);
+            }
+            if Trees::postpones_resize(slot, cx) {
+                cx.replica.trees.urgent.take_if(|count| count.slot == slot && count.is_resize);
+            } else if cx.replica.trees.due.len() < SCRUB_WAITING.get()
+                && (filled.contains(&slot) || Trees::needs_other_ranges(slot, cx))
+            {
                 cx.replica.trees.due.insert(slot);
             }
         }
         cx.replica.trees.large_ms = cx.now.mono_ms + SCRUB_PAUSE_MS;
+    }
+
+    fn postpones_resize(slot: Slot, cx: &Context<'_>) -> bool {
+        cx.replica.trees.filling.contains(&slot) && cx.range_sums(slot).is_some()
     }
 
     /// Whether a count would change the number of the slot's ranges, and can be made.
@@ -322,8 +344,9 @@ impl Trees {
             return None;
         }
         while let Some(slot) = cx.replica.trees.due.pop_first() {
-            if !cx.is_partial(slot) && Trees::needs_other_leaves(slot, cx)
-                || Trees::needs_other_ranges(slot, cx)
+            if !Trees::postpones_resize(slot, cx)
+                && (!cx.is_partial(slot) && Trees::needs_other_leaves(slot, cx)
+                    || Trees::needs_other_ranges(slot, cx))
             {
                 let is_resize = cx.store.tree_depth(slot).is_some();
                 return Some(Recount { is_resize, ..Trees::begin_count(slot, cx) });
@@ -363,7 +386,7 @@ impl Trees {
     /// The next slot whose sums are not known. Slots that could not be read get at most every second turn, because they
     /// may stay unreadable forever.
     fn unknown_slot(cx: &mut Context<'_>) -> Option<Slot> {
-        let retried = core::mem::take(&mut cx.replica.trees.retried);
+        let retried = take(&mut cx.replica.trees.retried);
         let unreadable = &cx.replica.trees.unreadable;
         let is_due =
             |slot: &Slot| unreadable.get(slot).is_none_or(|&until_ms| !retried && until_ms <= cx.now.mono_ms);
@@ -509,7 +532,7 @@ impl Recount {
             self.after = Some(last.clone());
         }
         let all = page.result == Ok(PageEnd::Done);
-        for change in core::mem::take(&mut self.pending) {
+        for change in take(&mut self.pending) {
             // The next page includes the changes of later keys.
             if all || self.after.as_ref().is_some_and(|after| change.key <= *after) {
                 self.add(&change.key, change.live, &change.deltas, change.bytes);

@@ -55,6 +55,23 @@ fn has_ranges(cluster: &Cluster) -> bool {
 }
 
 #[test]
+fn a_slot_that_a_load_fills_gets_finer_ranges_only_afterwards() {
+    let (mut cluster, slot) = (filled(false), Slot::of(b"app"));
+    let depths = |cluster: &Cluster| {
+        let store = &cluster.servers[0].store;
+        (store.tree_depth(slot).unwrap(), store.range_sums(slot).unwrap().depth())
+    };
+    let seen = [1, 2, 3, 4].map(|second| {
+        (0..KEYS).for_each(|number| set(&mut cluster, 1, &key(second * KEYS + number), "v"));
+        cluster.pass_with_disks(1_000);
+        depths(&cluster)
+    });
+    assert_eq!(seen, [seen[0]; 4]);
+    cluster.pass_with_disks(2_100);
+    assert!(depths(&cluster).1 > seen[0].1);
+}
+
+#[test]
 fn a_scan_reads_each_record_once_at_each_asked_owner() {
     let mut cluster = filled(false);
     let mut all = 0;
