@@ -1,6 +1,9 @@
 //! Chooses which tables of a cell to merge, by their sizes alone. A merge takes the newest tables, without gaps. For
 //! the reasons see `docs/internals/decisions/own-engine.md`.
 //!
+//! A merge by the first two rules needs [`COMPACT_RUNS`] tables. Slight ones go along, but do not count: otherwise the flush of a few deletes
+//! would have much larger tables rewritten, with no gain in space.
+//!
 //! There are four rules:
 //! - *Space*: if the newer tables together are as large as the oldest one, all tables are merged. So outdated entries
 //!   never take more space than live ones and a few flushes. While filters and indexes are short of memory, half as large is
@@ -18,6 +21,9 @@ use crate::limits::{COMPACT_RUNS, SLOW_RUNS, stall_runs};
 
 /// The oldest table of a merge is at most as large as all others together, divided by this.
 const DOMINANCE: u64 = 2;
+
+/// A table is slight beside one that is more than this many times as large.
+const SLIGHT_PART: u64 = 256;
 
 /// A table as the rules see it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -43,7 +49,7 @@ pub(crate) fn pick(runs: &[Run], short_of_memory: bool) -> usize {
             false => run.bytes.saturating_mul(DOMINANCE),
         };
         if count >= COMPACT_RUNS.get() {
-            if needed <= newer {
+            if needed <= newer && count_significant(&runs[..count]) >= COMPACT_RUNS.get() {
                 best = count;
             } else {
                 closest = closest.max((u128::from(newer) * 1_000 / u128::from(needed), count));
@@ -59,6 +65,12 @@ pub(crate) fn pick(runs: &[Run], short_of_memory: bool) -> usize {
         return closest.1;
     }
     best
+}
+
+/// The tables of a merge that are not slight beside its largest one.
+fn count_significant(runs: &[Run]) -> usize {
+    let largest = runs.iter().map(|run| run.bytes).max().unwrap_or(0);
+    runs.iter().filter(|run| run.bytes >= largest / SLIGHT_PART).count()
 }
 
 #[cfg(test)]
@@ -79,6 +91,14 @@ mod tests {
         assert_eq!(pick(&runs(&[1, 1, 1, 100])), 0);
         assert_eq!(pick(&runs(&[1, 1, 1, 1, 100])), 4);
         assert_eq!(pick(&runs(&[1, 1, 4, 4, 4, 1000])), 5, "the newer ones go along");
+    }
+
+    #[test]
+    fn slight_tables_cause_no_merge_of_large_ones() {
+        assert_eq!(pick(&runs(&[1, 7_000, 18_000, 18_000])), 0);
+        assert_eq!(pick(&runs(&[7_000, 18_000, 18_000, 1])), 0);
+        assert_eq!(pick(&runs(&[1, 1, 1, 1, 7_000, 18_000, 18_000])), 4, "they are merged with each other");
+        assert_eq!(pick(&runs(&[1, 500, 7_000, 18_000, 18_000])), 5);
     }
 
     #[test]
