@@ -348,7 +348,7 @@ pub const DRAIN_MS: u64 = 2_000;
 pub const SETTLE_MS: u64 = 4_000;
 /// A server with fewer bytes than this in its memtables and in its log stops without a flush: the next start can replay
 /// that much of the log quickly.
-pub const SETTLE_BYTES: u64 = 16 * 1024 * 1024;
+pub const SETTLE_BYTES: u64 = 2 * 1024 * 1024;
 /// Merges that are due at the start wait at most so many seconds, while the server catches up and fills its caches.
 pub const MERGE_DELAY_S: u32 = 20;
 /// Time limit for each shard to write its memory to tables for a backup, in milliseconds.

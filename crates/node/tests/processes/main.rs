@@ -12,6 +12,7 @@ mod blocked;
 mod changes;
 mod chaos;
 mod check;
+mod clean_stop;
 mod clocks;
 mod cluster;
 #[cfg(target_os = "linux")]
