@@ -204,7 +204,7 @@ fn copied(
             Some(record) if kind == PageKind::Keys && !key.slot.keeps_hints() => {
                 shortened.clear();
                 without_values(record, &mut shortened);
-                Some(copies.of(&shortened))
+                Some(Bytes::copy_from_slice(&shortened))
             }
             _ => entry.owned_record(&mut copies),
         };

@@ -13,6 +13,8 @@ use clockwise_core::{
 
 /// The size of the buffers of a bulk page.
 const BULK_BUFFER_BYTES: Knob = knob!(BULK_BUFFER_BYTES, 16 * 1024, 16..=512);
+/// The first records of another page get no shared buffer. Most slots have few keys, and a buffer is overwritten when it is freed.
+const UNSHARED_RECORDS: Knob = knob!(UNSHARED_RECORDS, 8, 1..=2);
 
 pub(crate) struct ScanJob {
     pub(crate) id: JobId,
@@ -28,6 +30,9 @@ impl ScanJob {
         let (mut copies, mut buffer) = (Copies::default(), BulkBuffer::default());
         let mut push = |KeyRef { key, .. }: KeyRef<'_>, record: &[u8]| match self.is_bulk {
             true => buffer.push(key, record, &mut records),
+            false if records.len() < UNSHARED_RECORDS.get() => {
+                records.push((Bytes::copy_from_slice(key), Bytes::copy_from_slice(record)))
+            }
             false => records.push((Bytes::copy_from_slice(key), copies.of(record))),
         };
         let result = match self.scan.next_page_past_damage(self.limit, &mut push, &mut damaged) {
