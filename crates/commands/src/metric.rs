@@ -135,7 +135,7 @@ impl Metric {
             | Op::Await { .. }
             | Op::Sweep { .. } => Metric::Set,
             Op::Set { .. } => Metric::CwSet,
-            Op::Delete { basis: Basis::Plain } => Metric::Del,
+            Op::Delete { basis: Basis::Plain } | Op::DeleteListed { .. } => Metric::Del,
             Op::Delete { .. } => Metric::CwDel,
             Op::Explain => Metric::CwExplain,
         }

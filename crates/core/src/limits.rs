@@ -277,6 +277,8 @@ pub const GC_CANDIDATE_BYTES: Knob = knob!(GC_CANDIDATE_BYTES, 16 * 1024 * 1024,
 pub const GC_CANDIDATE_MS: u64 = 300_000;
 /// Most keys in one list.
 pub const LIST_KEYS: Knob = knob!(LIST_KEYS, 4_096, 2..=8);
+/// Most keys that a flush deletes in one request.
+pub const LISTED_DELETES: Knob = knob!(LISTED_DELETES, 256, 1..=4);
 /// Most bytes of keys in one list. The rest is left for the next list.
 pub const LIST_BYTES: Knob = knob!(LIST_BYTES, 128 * 1024, 128..=512);
 /// Slots that are read for one list, so that it is ready long before its deadline on a busy machine too.

@@ -160,7 +160,7 @@ impl Watch {
     pub fn note_own(&mut self, op: &Op) {
         self.is_broken |= match op {
             Op::Set { basis: Basis::Plain, .. } => true,
-            Op::Delete { basis: Basis::Plain } => self.last.digest.is_some(),
+            Op::Delete { basis: Basis::Plain } | Op::DeleteListed { .. } => self.last.digest.is_some(),
             _ => false,
         };
     }

@@ -6,6 +6,7 @@ mod copies;
 mod count;
 mod fan_out;
 mod listed_change;
+mod listed_delete;
 mod look_ahead;
 mod member;
 mod namespace_count;

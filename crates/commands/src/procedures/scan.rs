@@ -4,20 +4,21 @@
 //!
 //! A page says which of its keys are strings. `SCAN … TYPE` reads the other keys that match, all together before it answers.
 //!
-//! A flush deletes the keys that it has listed before it goes on. These are deletes like any others, so a server
-//! that was away learns of them.
+//! A flush deletes the keys that it has listed before it goes on. Each gets an ordinary tombstone, so a server
+//! that was away learns of the flush.
 //!
 //! A namespace has one slot, which a strict majority lists. A flush that cannot use a marker deletes many keys in one batch.
 
 use super::{
     batch_delete::{BatchDelete, DELETED_KEYS},
     fan_out::{EachKey, FanOut},
+    listed_delete::{self, ListedDelete},
     look_ahead::{FirstPage, LookAhead, Permits},
 };
 use crate::{
     Cursor, Keys,
     collection::ValueType,
-    limits::{GATHER_BYTES, RUN_WINDOW, SCAN_BYTES, SCAN_KEYS},
+    limits::{GATHER_BYTES, SCAN_BYTES, SCAN_KEYS},
     reply::{integer, ok},
     runner::{Answer, Ending, Event, Failure, Next, Procedure, Query, ReadFor, RunContext},
 };
@@ -25,7 +26,7 @@ use alloc::{boxed::Box, format, string::ToString, vec, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
     Knob, knob,
-    limits::{CELLS, LIST_KEYS},
+    limits::{CELLS, LIST_KEYS, LIST_SLOTS},
     protocol::request::{KeyPage, Level, ListKind, ListRequest, ListScope, NameFilter},
     records::key::{self, Database, Databases, StoredKey},
     records::point::{POINT_HASH_BITS, Point},
@@ -116,8 +117,10 @@ pub(crate) struct KeyScan {
     looked: u64,
     /// As they are stored.
     keys: Vec<Bytes>,
-    /// For `CW.LIST`: one for each key.
+    /// For `CW.LIST` and a flush: one for each key.
     digests: Vec<u64>,
+    /// For a flush: see [`KeyPage::groups`].
+    groups: Vec<u64>,
     /// For `SCAN … TYPE`: the keys that may be no strings, or on which the owners disagree.
     unsure: Vec<Bytes>,
     /// The length of all these keys.
@@ -163,6 +166,7 @@ impl KeyScan {
             looked: 0,
             keys: Vec::new(),
             digests: Vec::new(),
+            groups: Vec::new(),
             unsure: Vec::new(),
             bytes: 0,
             after,
@@ -192,6 +196,8 @@ impl KeyScan {
             ScanGoal::Some(..) | ScanGoal::List(..) | ScanGoal::Random => {
                 self.next_count().checked_div(keys).map_or(usize::MAX, |it| it + 1)
             }
+            // So many long lists at once would be late.
+            ScanGoal::Delete | ScanGoal::DeleteAll if keys > LIST_SLOTS.real => 0,
             ScanGoal::All | ScanGoal::Delete | ScanGoal::DeleteAll => usize::MAX,
         };
         let wraps = self.goal == ScanGoal::Random && !self.began.1;
@@ -251,8 +257,11 @@ impl KeyScan {
             };
             self.bytes += key.len();
             keys.push(key);
-            if let ScanGoal::List(..) = self.goal {
+            if matches!(self.goal, ScanGoal::List(..)) || self.is_flush() {
                 self.digests.push(page.digests.get(at).copied().unwrap_or(0));
+            }
+            if self.is_flush() {
+                self.groups.push(page.groups.get(at).copied().unwrap_or(0));
             }
         }
         if let Some(names) = &mut self.names {
@@ -327,11 +336,6 @@ impl KeyScan {
         Reply::Array(vec![Reply::Bulk(cursor.to_string().into()), Reply::Array(keys)])
     }
 
-    fn fan_out(&mut self, keys: Vec<Bytes>, each: EachKey) -> Next {
-        self.is_fanning_out = true;
-        Next::run(FanOut::new(Keys::from_vec(keys), each))
-    }
-
     /// `RANDOMKEY` has seen only the first keys of a large slot: goes on at a random point of that slot.
     fn jump(&mut self, cx: &mut RunContext) {
         let Some(after) = self.after.as_mut().filter(|after| after.hash > 0) else { return };
@@ -349,17 +353,18 @@ impl KeyScan {
             self.names = Some(Box::new(NameFilter { prefix, infix, after: Bytes::new() }));
         }
         // The keys of several small pages are deleted together.
-        let together = if self.only_slot().is_some() { DELETED_KEYS.get() } else { RUN_WINDOW.get() };
+        let together =
+            if self.only_slot().is_some() { DELETED_KEYS.get() } else { listed_delete::most_keys() };
         let least = if self.after.is_some() { together } else { 1 };
         if self.is_flush() && self.keys.len() >= least {
-            let keys = take(&mut self.keys);
+            let (keys, digests, groups) =
+                (take(&mut self.keys), take(&mut self.digests), take(&mut self.groups));
             self.bytes -= keys.iter().map(Bytes::len).sum::<usize>();
-            self.has_deleted = true;
-            if self.only_slot().is_some() {
-                self.is_fanning_out = true;
-                return Ok(Next::run(BatchDelete::new(keys)));
-            }
-            return Ok(self.fan_out(keys, EachKey::Delete));
+            (self.has_deleted, self.is_fanning_out) = (true, true);
+            return Ok(match self.only_slot() {
+                Some(_) => Next::run(BatchDelete::new(keys)),
+                None => Next::run(ListedDelete::new(keys, digests, groups, cx)),
+            });
         }
         if self.goal == ScanGoal::Random && self.is_done() && !self.has_jumped {
             self.jump(cx);
@@ -368,7 +373,8 @@ impl KeyScan {
         let Some(from) = next else {
             return Ok(match (self.goal, take(&mut self.unsure)) {
                 (ScanGoal::Some(_, Some(wanted)), unsure) if !unsure.is_empty() => {
-                    self.fan_out(unsure, EachKey::HasType(wanted))
+                    self.is_fanning_out = true;
+                    Next::run(FanOut::new(Keys::from_vec(unsure), EachKey::HasType(wanted)))
                 }
                 _ => Next::reply(self.reply(cx.random())),
             });

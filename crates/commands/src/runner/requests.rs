@@ -157,7 +157,11 @@ pub(super) struct OpenRequests {
 impl OpenRequests {
     pub(super) fn add(&mut self, caller: Caller, query: Query, cx: &mut RunContext) {
         let (query, prepare) = as_prepare(query, cx);
-        let (env, mut awaited, is_encoded) = (&cx.env, Vec::new(), matches!(query, Query::Encoded(..)));
+        let (env, mut awaited, is_encoded) = (
+            &cx.env,
+            Vec::new(),
+            matches!(query, Query::Encoded(..) | Query::Write(_, Op::DeleteListed { .. })),
+        );
         let request = |key, op, level| Request { key, op, level, timeout_ms: env.timeout_ms };
         let relaxed = |level: Level| Level { strict: level.strict && !self.accepts_lease, ..level };
         let detail = match query {

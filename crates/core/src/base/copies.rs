@@ -4,7 +4,8 @@
 //! exists. So this is not for long-lived data.
 
 use crate::limits::COPIES_BYTES;
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
+use core::ops::Range;
 
 /// A small arena for short-lived copies.
 #[derive(Debug, Default)]
@@ -56,6 +57,14 @@ impl Copies {
 /// For bytes that may point into the arena and are kept for long: a copy that does not pin the buffer.
 pub fn detached(bytes: &Bytes) -> Bytes {
     if bytes.len() > COPIES_BYTES.get() / 4 { bytes.clone() } else { Bytes::copy_from_slice(bytes) }
+}
+
+/// A part of bytes. Unlike `Bytes::slice`, this does not change a reference count.
+#[inline]
+pub(crate) fn narrow(mut bytes: Bytes, part: Range<usize>) -> Bytes {
+    bytes.truncate(part.end);
+    bytes.advance(part.start);
+    bytes
 }
 
 #[cfg(test)]

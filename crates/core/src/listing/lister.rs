@@ -43,6 +43,8 @@ struct Listing {
     request: KeyListRequest,
     /// The next slot to check.
     next: Option<Slot>,
+    /// Monotonic milliseconds.
+    began_ms: u64,
     /// Slots that are being read.
     reading: usize,
     /// How many slots were begun, and about how many keys they have.
@@ -135,6 +137,7 @@ impl Lister {
             next: Some(request.from.slot),
             flushes: flushes_of(request.from.slot, request.scope, cx),
             request,
+            began_ms: cx.now.mono_ms,
             reading: 0,
             begun: 0,
             expected: 0,
@@ -154,7 +157,7 @@ impl Lister {
     fn advance(&mut self, number: u64, cx: &mut Context<'_>) {
         let list = self.lists.get_mut(&number).expect("only a running list advances");
         while list.reading == 0 || self.pages.len() < LIST_PAGES.get() {
-            let Some(slot) = list.next_slot() else { break };
+            let Some(slot) = list.next_slot(cx.now.mono_ms) else { break };
             // The proposals come first: one that is committed while the pages are read is in none of them.
             let is_known = list.take_proposals(slot, cx);
             match if is_known { source(slot, list, cx) } else { KeySource::Unknown } {
@@ -244,6 +247,9 @@ const LEAST_RECORDS: Knob<u64> = knob!(LEAST_RECORDS, 32, 1..=4);
 /// Most records of such a page in a large namespace. Other namespaces of the shard wait while a page is compared.
 const NAMESPACE_RECORDS: Knob<u64> = knob!(NAMESPACE_RECORDS, 256, 1..=8);
 
+/// For so many milliseconds the list of a flush goes on beyond [`LIST_SLOTS`]. With few keys in a slot, round trips would cost more than keys.
+const FLUSH_LIST_MS: Knob<u64> = knob!(FLUSH_LIST_MS, 100, 1..=2);
+
 /// A list in the order of names ends after so many pages, however few keys match.
 const NAME_PAGES: Knob = knob!(NAME_PAGES, 32, 1..=4);
 
@@ -304,7 +310,7 @@ impl Listing {
                     Listed::String(summary.digest)
                 }
             }
-            _ if self.request.scope.kind == ListKind::Stored => Listed::Undecided,
+            _ if self.request.scope.kind == ListKind::Stored => Listed::Typed(summary.digest),
             _ if is_collectable() => return,
             _ if crate::operations::expiry::is_near_expiry(key, Some(summary.expires_ms), cx) => {
                 Listed::Undecided
@@ -360,11 +366,14 @@ impl Listing {
     }
 
     /// The next requested slot, unless the list has enough keys or is full.
-    fn next_slot(&mut self) -> Option<Slot> {
+    fn next_slot(&mut self, now_ms: u64) -> Option<Slot> {
+        let has_time =
+            self.request.scope.kind == ListKind::Stored && now_ms < self.began_ms + FLUSH_LIST_MS.get();
         loop {
             let slot = self.next.filter(|slot| self.upto.is_none_or(|upto| Point::first(*slot) < upto))?;
             if self.request.ranges.iter().any(|(first, last)| (*first..=*last).contains(&slot)) {
-                if self.expected >= self.request.wanted as u64 || self.begun >= LIST_SLOTS.get() {
+                if self.expected >= self.request.wanted as u64 || self.begun >= LIST_SLOTS.get() && !has_time
+                {
                     self.upto = Some(Point::first(slot));
                     return None;
                 }

@@ -12,7 +12,7 @@ use crate::{
     base::ids::MemberNumber,
     base::small_sort::SmallSort,
     changes::transaction::Lock,
-    limits::{LIST_KEYS, LIST_READS},
+    limits::{CELLS, LIST_KEYS, LIST_READS},
     local::replica::Context,
     operations::expiry::{asks_proposer, needs_tombstone},
     operations::roles::{healthy_stand_ins, reaches_owners},
@@ -373,11 +373,29 @@ fn compare(list: &ListOp, level: Level, gap: Option<Slot>, cx: &Context<'_>) -> 
         }
     }
     let strings = keys.len();
-    let (keys, digests) = keys.into_iter().chain(marked).unzip();
+    let (keys, digests): (Vec<Bytes>, _) = keys.into_iter().chain(marked).unzip();
+    let stored = keys.iter().filter(|_| list.request.scope.kind == ListKind::Stored);
+    let groups = stored.map(|key| group(Slot::of(key), cx)).collect();
     (
-        KeyPage { keys, digests, strings, overdue, next: upto, last: last.cloned(), tallies: Vec::new() },
+        KeyPage {
+            keys,
+            digests,
+            groups,
+            strings,
+            overdue,
+            next: upto,
+            last: last.cloned(),
+            tallies: Vec::new(),
+        },
         disputed,
     )
+}
+
+/// See [`KeyPage::groups`]. A request for the slots of other servers may reach any owner, so these slots need equal owners.
+fn group(slot: Slot, cx: &Context<'_>) -> u64 {
+    let owners = if cx.owns(slot) { &[][..] } else { cx.layout.owners(slot) };
+    let hash = |owner: &MemberNumber| (u64::from(owner.0) + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 16;
+    owners.iter().map(hash).fold(0, |all, one| all ^ one) * u64::from(CELLS) + u64::from(slot.cell())
 }
 
 /// What enough owners have listed alike. [`Listed::Undecided`] if there is no such thing.

@@ -127,6 +127,7 @@ pub(crate) enum OperationKind {
     Explain(ExplainOp),
     Count(CountOp),
     List(Box<ListOp>),
+    ListedDelete(Box<ListedDeleteOp>),
     /// Never returned by [`Operations::expand_mut`], which turns it into a `Write` or `Read` first.
     Fast(FastOp),
 }
@@ -232,6 +233,7 @@ impl Operation {
             OperationKind::Explain(explain) => explain.outstanding.contains(&member),
             OperationKind::Count(count) => count.outstanding.contains(&member),
             OperationKind::List(list) => list.waits_for(member),
+            OperationKind::ListedDelete(page) => page.outstanding.contains(&member),
         }
     }
 
@@ -509,6 +511,21 @@ pub(crate) struct ListOp {
     pub(crate) disputed: Vec<Bytes>,
     /// How many reads of disputed keys are in flight.
     pub(crate) reading: usize,
+}
+
+/// The deletes of a page of listed keys.
+#[derive(Debug, Default)]
+pub(crate) struct ListedDeleteOp {
+    /// How many keys are being looked up.
+    pub(crate) looking: usize,
+    /// The reply.
+    pub(crate) deleted: Vec<u8>,
+    /// The tombstones that this server has stored, their slots, and the log position of the last one.
+    pub(crate) writes: Vec<Write>,
+    pub(crate) slots: Vec<Slot>,
+    pub(crate) lsn: Lsn,
+    pub(crate) acks: Acks,
+    pub(crate) outstanding: Members,
 }
 
 #[derive(Debug)]

@@ -1,6 +1,7 @@
 //! Requests of clients to a shard, and the replies.
 
 use crate::{
+    base::copies::narrow,
     base::ids::{Epoch, MemberNumber},
     records::counts::{DatabaseCounts, KeyTally},
     records::key::{Database, Databases},
@@ -9,7 +10,7 @@ use crate::{
     time::hlc::Hlc,
 };
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use core::ops::Range;
 use smallvec::SmallVec;
 
@@ -206,6 +207,12 @@ pub enum Op {
     },
     /// What each owner holds of the key.
     Explain,
+    /// Plain deletes of keys of one cell, each of which takes effect only if the coordinator has the listed record. The outcome is
+    /// [`Outcome::Changed`], with a byte for each key: 1 if it is deleted, 0 if it is untouched.
+    DeleteListed {
+        /// Keys of the sharded keyspace with their [digests](KeyPage::digests). The first is the key of the request.
+        keys: Vec<(Bytes, u64)>,
+    },
 }
 
 impl Op {
@@ -225,7 +232,7 @@ impl Op {
         match self {
             Op::Rmw { .. } | Op::Once { .. } | Op::Await { .. } | Op::Sweep { .. } => true,
             Op::Set { basis, .. } | Op::Delete { basis } => matches!(basis, Basis::Checked(_)),
-            Op::Get | Op::Explain => false,
+            Op::Get | Op::Explain | Op::DeleteListed { .. } => false,
         }
     }
 }
@@ -327,6 +334,8 @@ pub struct KeyPage {
     pub keys: Vec<Bytes>,
     /// The listed digest of the key at the same index. 0 or missing: too few owners have listed the same one.
     pub digests: Vec<u64>,
+    /// For [`ListKind::Stored`]: a number for each key. Keys with equal numbers have one cell, and can have one coordinator.
+    pub groups: Vec<u64>,
     /// So many keys at the front are known to be strings. The others may have any type.
     pub strings: usize,
     /// Keys of a namespace that some clock takes for expired. The shard has them decided before it answers, so callers find none (rule R76).
@@ -584,12 +593,4 @@ impl FastOutcome {
         let ValueView { value, expires_ms, typed, .. } = Record::glance(&self.record)?;
         Some(Entry::new(narrow(self.record, value?), expires_ms, typed))
     }
-}
-
-/// A part of bytes. Unlike `Bytes::slice`, this does not change a reference count.
-#[inline]
-pub(crate) fn narrow(mut bytes: Bytes, part: Range<usize>) -> Bytes {
-    bytes.truncate(part.end);
-    bytes.advance(part.start);
-    bytes
 }

@@ -15,6 +15,7 @@ use crate::{
 };
 use alloc::{boxed::Box, collections::VecDeque, sync::Arc, vec::Vec};
 use bytes::Bytes;
+use core::sync::atomic::{AtomicU64, AtomicUsize};
 use smallvec::SmallVec;
 
 /// Members that an operation asks, or that have not answered yet.
@@ -143,6 +144,22 @@ pub(crate) enum Task {
     TakeHint(MemberNumber, OpId, usize, Arc<Write>),
     /// A task for the hints of the key.
     Hint(Box<HintTask>),
+    /// The coordinator deletes the listed key with this index and digest.
+    DeleteListed(OpId, usize, u64),
+    /// The tombstone with this index, from another server.
+    TakeTombstone(Arc<TombstonePage>, usize),
+}
+
+/// The content of a [`Body::Tombstones`], which the tasks of its keys share.
+#[derive(Debug)]
+pub(crate) struct TombstonePage {
+    pub(crate) from: MemberNumber,
+    pub(crate) op: OpId,
+    pub(crate) writes: Vec<Write>,
+    pub(crate) slots: Vec<Slot>,
+    /// How many writes are in the records, and the log position that the answer relies on.
+    pub(crate) taken: AtomicUsize,
+    pub(crate) lsn: AtomicU64,
 }
 
 impl Task {
@@ -154,6 +171,7 @@ impl Task {
                 Some((requester.from, Some(requester.op)))
             }
             Task::Hint(task) => task.requester(),
+            Task::TakeTombstone(page, _) => Some((page.from, Some(page.op))),
             Task::TakeRepair(from, op, _) => Some((*from, *op)),
             _ => None,
         }
@@ -264,6 +282,8 @@ pub(crate) enum Waiter {
     Confirm(Slot, MemberNumber, u64),
     /// The answer to a delivery of hints.
     Delivery(Box<Receipt>),
+    /// The tombstones of an operation of this member, which may be this server, with their slots.
+    Tombstones(MemberNumber, OpId, Vec<Slot>),
 }
 
 /// The answer to a delivery of hints, while it is being put together.

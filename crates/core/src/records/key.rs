@@ -351,6 +351,11 @@ pub fn name(key: &[u8]) -> &[u8] {
     key.get(if is_namespaced(key) { PREFIX_BYTES } else { MAGIC.len() + 2 }..).unwrap_or_default()
 }
 
+/// Whether it is the key of a client, in the sharded keyspace.
+pub(crate) fn is_sharded_client_key(key: &[u8]) -> bool {
+    matches!(StoredKey::parse(key), StoredKey::Client(database, _) if database.namespace().is_none())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -42,14 +42,15 @@ use crate::{
     operations::{OperationKind, Operations, Origin},
     protocol::message::OpId,
     protocol::request::{Op, Outcome, Rejected, Request},
-    records::slot::Slot,
     records::version::RetryToken,
+    records::{key::is_sharded_client_key, slot::Slot},
 };
 use deferred::{DeferredRequests, may_mint_now};
 pub(crate) use fast::{ClientRequest, ShortAnswer};
 use forward::may_forward;
 use queue::Queues;
 use reads::{QuorumReads, ReadState, direct::Fallback};
+pub(crate) use writes::listed;
 use writes::{line::Lines, pending_relays::PendingRelays};
 
 use alloc::vec::Vec;
@@ -255,6 +256,13 @@ impl Coordinator {
             {
                 Err(Rejected::BadRequest)
             }
+            Op::DeleteListed { keys } => {
+                let is_valid =
+                    |key| is_sharded_client_key(key) && Slot::of(key).cell() == request.slot().cell();
+                let are_valid = keys.first().is_some_and(|(first, _)| *first == request.key)
+                    && keys.iter().all(|(key, _)| is_valid(key));
+                if are_valid { Ok(()) } else { Err(Rejected::BadRequest) }
+            }
             // A token from the future would keep the record from being collected.
             Op::Once { token, .. } if RetryToken::made_ms(token.name) > cx.now.wall_ms + RETRY_AHEAD_MS => {
                 Err(Rejected::BadRequest)
@@ -294,6 +302,10 @@ impl Coordinator {
             OperationKind::Write(_) => self.write_timed_out(op, cx),
             OperationKind::Read(_) => self.reads().read_timed_out(op, cx),
             OperationKind::Fast(_) => unreachable!("`expand_mut` expands it"),
+            OperationKind::ListedDelete(page) if page.writes.is_empty() => {
+                self.finish(op, Outcome::Rejected(Rejected::Overloaded), cx);
+            }
+            OperationKind::ListedDelete(_) => self.finish(op, Outcome::Unknown { required, acked: 0 }, cx),
             OperationKind::Forward(forward) if forward.to.is_empty() => {
                 self.finish(op, Outcome::Rejected(Rejected::Overloaded), cx);
             }
@@ -321,7 +333,7 @@ impl Coordinator {
             return self.pending_relays.send_failed(op, member, cx);
         };
         match &operation.kind {
-            OperationKind::Write(_) => self.write_failed(op, member, cx),
+            OperationKind::Write(_) | OperationKind::ListedDelete(_) => self.write_failed(op, member, cx),
             OperationKind::Read(_) => self.reads().read_failed(op, member, cx),
             OperationKind::Fast(_) => unreachable!("`expand_mut` expands it"),
             OperationKind::Forward(_) => self.forward_failed(op, member, cx),

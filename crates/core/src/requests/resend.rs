@@ -16,7 +16,7 @@
 //! A late answer is ignored, or shows that its sender is behind. A write that was forwarded to another owner is never hedged, because that
 //! owner may have minted it already.
 
-use super::{Coordinator, reads::direct::Fallback, reads::repair::answers_of_others};
+use super::{Coordinator, listed::ListedDeletes, reads::direct::Fallback, reads::repair::answers_of_others};
 use crate::{
     base::ids::MemberNumber,
     bug::Bug,
@@ -126,6 +126,7 @@ impl Coordinator {
             OperationKind::Forward(forward) if forward.to.is_empty() => return self.forward_next(op, cx),
             OperationKind::Direct(_) => return self.fall_back(op, Fallback::SlowPath, cx),
             OperationKind::Explain(explain) if explain.outstanding.contains(&to) => Body::Probe { op, key },
+            OperationKind::ListedDelete(page) if page.outstanding.contains(&to) => page.message(op, to, cx),
             OperationKind::List(list) => match list.request_for(op, to) {
                 Some(question) => question,
                 None => return,
@@ -178,6 +179,13 @@ impl Coordinator {
                 self.listings(cx).advance_list(op, cx);
             }
             OperationKind::Rmw(_) => self.restart_rmw(op, cx),
+            OperationKind::ListedDelete(page) => {
+                operation.required = required;
+                if page.looking == 0 {
+                    let op = self.operations.rename(op);
+                    ListedDeletes::of(self).send(op, cx);
+                }
+            }
             OperationKind::Fast(_) => unreachable!("`expand_mut` expands it"),
             OperationKind::Count(_) => {
                 self.listings(cx).finish(op, Outcome::Rejected(Rejected::NotReady), cx);

@@ -17,6 +17,7 @@ pub(super) fn is_for_client(body: &Body) -> bool {
             | Body::Forward { .. }
             | Body::List { .. }
             | Body::ListNames { .. }
+            | Body::Tombstones { .. }
     )
 }
 
@@ -43,6 +44,7 @@ pub(super) fn epoch_bound_request(body: &Body) -> Option<EpochBoundRequest> {
         | Body::Forward { op, .. }
         | Body::Probe { op, .. }
         | Body::Deliver { op, .. }
+        | Body::Tombstones { op, .. }
         | Body::Count { op, .. }
         | Body::List { op, .. }
         | Body::ListNames { op, .. } => Some(*op),

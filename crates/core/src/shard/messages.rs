@@ -19,16 +19,16 @@ use crate::{
     },
     protocol::outbox::{Action, Outbox},
     protocol::request::{Outcome, Rejected, Request},
-    protocol::task::{HintTask, KeyListRequest, Requester, Task},
+    protocol::task::{HintTask, KeyListRequest, Requester, Task, TombstonePage},
     records::point::Point,
     records::slot::Slot,
     records::storage::{LoadError, Storage},
     records::version::{Record, Write},
-    requests::ShortAnswer,
+    requests::{ShortAnswer, listed},
     time::hlc::{Hlc, Now},
     time::timekeeper::Pong,
 };
-use alloc::{boxed::Box, sync::Arc};
+use alloc::{boxed::Box, sync::Arc, vec::Vec};
 use bytes::Bytes;
 
 impl Shard {
@@ -309,6 +309,18 @@ impl Machines {
                 let all = list(op, Point::first(slot), 1, [(slot, slot)].into(), Some(database).into());
                 self.lister.asked(KeyListRequest { names: Some(names), ..all }, cx);
             }
+            Body::Tombstones { op, writes } => {
+                let slots: Vec<Slot> = writes.iter().map(|write| Slot::of(&write.key)).collect();
+                if slots.iter().all(|it| it.cell() == slot.cell()) && !slots.is_empty() {
+                    let page =
+                        Arc::new(TombstonePage { from, op, writes, slots, taken: 0.into(), lsn: 0.into() });
+                    for (at, (write, &slot)) in page.writes.iter().zip(&page.slots).enumerate() {
+                        cx.prefetch(slot, &write.key);
+                        self.task(slot, write.key.clone(), Task::TakeTombstone(Arc::clone(&page), at), cx);
+                    }
+                    listed::answer_if_last(page, cx);
+                }
+            }
             // A peer has named the wrong slot.
             _ => {}
         }
@@ -455,6 +467,7 @@ impl Machines {
             | Body::Count { op, .. }
             | Body::List { op, .. }
             | Body::ListNames { op, .. }
+            | Body::Tombstones { op, .. }
             | Body::Hint { op: Some(op), .. }
             | Body::Repair { op: Some(op), .. } => self.coordinator.member_failed(*op, peer, cx),
             Body::Batch { round, .. } | Body::Attached { round, .. } => {

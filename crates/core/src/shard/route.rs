@@ -22,6 +22,7 @@ use crate::{
     protocol::task::{HintTask, Requester, Step, Task, Waiter},
     records::slot::Slot,
     records::storage::{LoadError, Page, Probe},
+    requests::listed::{self, ListedDeletes},
 };
 use bytes::Bytes;
 
@@ -194,6 +195,12 @@ impl Machines {
             Task::SendOwnRecord(to, theirs) => {
                 acceptor::send_own_record(to, (slot, key), &theirs, current, cx)
             }
+            Task::DeleteListed(op, at, digest) => ListedDeletes::of(&mut self.coordinator).looked_up(
+                (op, at, digest),
+                Some((slot, key, current)),
+                cx,
+            ),
+            Task::TakeTombstone(page, at) => listed::take_tombstone(page, at, current, cx),
             Task::Hint(_) | Task::Load(_) => unreachable!("handled above"),
         }
     }
@@ -234,6 +241,10 @@ impl Machines {
             }
             Task::Hint(task) => self.refuse_hint(slot.of_keys(), *task, error, cx),
             Task::Load(key) => loaded(slot, key, Err(error), cx),
+            Task::DeleteListed(op, at, digest) => {
+                ListedDeletes::of(&mut self.coordinator).looked_up((op, at, digest), None, cx)
+            }
+            Task::TakeTombstone(page, _) => listed::answer_if_last(page, cx),
             // No operation waits for these.
             Task::ReadRepair(None, _) | Task::TakeRepair(_, None, _) => {}
             Task::SendOwnRecord(..) | Task::Collect => {}
@@ -323,6 +334,11 @@ impl Machines {
                 }
                 Waiter::OwnRepair(op, verdict) => coordinator.reads().repair_answered(op, me, verdict, cx),
                 Waiter::Answer(to, slot, body) => cx.send(to, Some(slot), 0, body),
+                Waiter::Tombstones(to, op, slots) if to == me => {
+                    let durable = listed::is_kept(&slots, lsn, cx).then(|| cx.answers_are_durable());
+                    ListedDeletes::of(coordinator).answered(op, me, durable, cx)
+                }
+                Waiter::Tombstones(to, op, slots) => listed::acknowledge(to, op, &slots, lsn, cx),
                 Waiter::Confirm(slot, coordinator, round) => self.gc.confirm(slot, coordinator, round, cx),
                 Waiter::Delivery(receipt) => self.hints.delivery_durable(*receipt, cx),
             }

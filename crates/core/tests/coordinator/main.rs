@@ -26,6 +26,7 @@ mod hot;
 mod large;
 mod layout_changes;
 mod layouts;
+mod listed_deletes;
 mod lists;
 mod not_owner;
 mod offers;

@@ -76,7 +76,7 @@ impl WriteIntent {
             | Op::Rmw { change: value }
             | Op::Once { change: value, .. }
             | Op::Await { change: value } => value.len(),
-            Op::Delete { .. } | Op::Sweep { .. } => 0,
+            Op::Delete { .. } | Op::DeleteListed { .. } | Op::Sweep { .. } => 0,
             Op::Get | Op::Explain => return None,
         };
         Some(WriteIntent::new(

@@ -93,7 +93,7 @@ impl World {
                 writer_of(value)
             }
             Op::Delete { .. } => None,
-            Op::Get | Op::Explain | Op::Await { .. } | Op::Sweep { .. } => return,
+            Op::Get | Op::Explain | Op::Await { .. } | Op::Sweep { .. } | Op::DeleteListed { .. } => return,
         };
         for &operation in process.open.keys() {
             let Some(record) = self.history.operations.get_mut(operation as usize) else { continue };

@@ -14,6 +14,7 @@ mod disks;
 mod dynamo;
 mod epochs;
 mod failover;
+mod flushes;
 mod full;
 mod gc;
 mod growth;

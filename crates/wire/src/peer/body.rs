@@ -89,6 +89,7 @@ variants! {
         62 => ListNames { op: OpId, database: Database, names: Boxed<NameFilter> },
         83 => Snapshot { is_answer: bool, round: u64, content: Rest<{ crate::limits::SNAPSHOT_MESSAGE_BYTES }> },
         95 => Uses(message: Rest<{ clockwise_core::limits::USES_MESSAGE_BYTES }>),
+        100 => Tombstones { op: OpId, writes: List<Write, { clockwise_core::limits::LISTED_DELETES.real }> },
     }
     by hand {
         3 => Read { op, key, digest, durable }: put_read, get_read,

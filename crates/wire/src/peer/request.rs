@@ -2,13 +2,13 @@
 
 use super::{
     field::{Field, Variants, fields, variants},
-    parts::{Key, Prefixed},
+    parts::{Fixed, Key, List, Prefixed},
 };
 use crate::limits::CHANGE_BYTES;
 use alloc::vec::Vec;
 use clockwise_core::{
     base::varint::{Malformed, Reader},
-    limits::VALUE_BYTES,
+    limits::{LISTED_DELETES, VALUE_BYTES},
     protocol::request::{Basis, Level, Need, Op, Request},
     records::version::{RetryToken, Token},
 };
@@ -25,6 +25,7 @@ variants! {
         5 => Once { token: RetryToken, change: Prefixed<CHANGE_BYTES> },
         6 => Await { change: Prefixed<CHANGE_BYTES> },
         7 => Sweep { pages: Prefixed<VALUE_BYTES> },
+        9 => DeleteListed { keys: List<(Key, Fixed<u64>), { LISTED_DELETES.real }> },
     }
 }
 

@@ -33,7 +33,7 @@ use exchange::exchange;
 use fastrand::Rng;
 
 /// How many kinds of bodies there are.
-pub const KINDS: u8 = 46;
+pub const KINDS: u8 = 48;
 
 /// A message of this kind, below [`KINDS`].
 pub fn message(rng: &mut Rng, kind: u8) -> Message {
@@ -135,7 +135,7 @@ fn body(rng: &mut Rng, kind: u8) -> Body {
             Body::SharedWrite { op, pass_to, write: write(rng).into() }
         }
         25 => Body::PassedWrite { op, coordinator: member(rng), write: write(rng).into() },
-        26..=45 => later_body(rng, op, kind),
+        26..=47 => later_body(rng, op, kind),
         _ => Body::Gossip(gossip::gossip(rng)),
     }
 }
@@ -193,6 +193,11 @@ fn later_body(rng: &mut Rng, op: OpId, kind: u8) -> Body {
             record: encoded_record(rng),
         },
         37 => Body::Policy(bytes(rng, 200)),
+        46 => Body::Tombstones { op, writes: (0..rng.usize(..4)).map(|_| write(rng)).collect() },
+        47 => {
+            let keys = (0..rng.usize(..4)).map(|_| (key(rng), rng.u64(..))).collect();
+            Body::Forward { op, request: Request { op: Op::DeleteListed { keys }, ..request(rng) }.into() }
+        }
         _ => Body::Behind,
     }
 }

@@ -12,6 +12,7 @@ use super::{
     votes::{Votes, send},
 };
 use crate::{
+    base::copies::narrow,
     base::ids::{Actor, MemberNumber},
     bug::Bug,
     changes::change::{Changed, Channel, Effect, Entry, KeyHistory, Target, Unavailable, View},
@@ -25,7 +26,7 @@ use crate::{
     operations::rmw::{RmwOp, RmwRequest, RmwResult},
     operations::{IN_FLIGHT, Operation},
     protocol::message::{Batch, BatchId, BatchRequest, Body, KeysQuestion, OpId, Watermarks},
-    protocol::request::{Level, narrow},
+    protocol::request::Level,
     protocol::task::Members,
     records::key::StoredKey,
     records::slot::Slot,

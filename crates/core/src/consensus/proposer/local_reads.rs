@@ -1,10 +1,11 @@
 //! The reads that the holder of a lease answers alone (rule R115), and why a namespace cannot have them.
 
 use crate::{
+    base::copies::narrow,
     limits::{EARLY_OWNERS, LEASE_TRIP_MS},
     local::replica::{Context, KnownFlushes, Leases},
     operations::roles::proposes_batches,
-    protocol::request::{Ack, Level, ReadAnswer, Receipt, narrow},
+    protocol::request::{Ack, Level, ReadAnswer, Receipt},
     records::slot::Slot,
     records::tree,
     records::version::Record,

@@ -50,6 +50,11 @@ pub(crate) struct Before {
 }
 
 impl Before {
+    /// The digest as a [list](crate::protocol::message::Listed) has it.
+    pub(crate) fn listed_digest(&self) -> u64 {
+        (self.item.digest >> 64) as u64
+    }
+
     /// Whether the new record includes everything that the old record had seen.
     fn is_within(&self, new: &Record) -> bool {
         let old = Record::decode(self.encoded.clone()).unwrap_or_default();

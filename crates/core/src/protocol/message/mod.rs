@@ -455,4 +455,11 @@ pub enum Body {
     /// Published messages, or a question or an answer about subscriptions, which the crate `server` encodes. The slot stands
     /// for the shard that has published or asked. Valid under any layout.
     PubSub(Bytes),
+    /// The deletes of an [`Op::DeleteListed`](crate::protocol::request::Op::DeleteListed), for an owner. One [`Body::WriteAck`] answers all.
+    Tombstones {
+        /// The operation.
+        op: OpId,
+        /// Their slots are in the cell of the message's slot.
+        writes: Vec<Write>,
+    },
 }

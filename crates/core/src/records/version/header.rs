@@ -3,7 +3,7 @@
 //! the write alone, and the old record need not be decoded, joined and checked.
 
 use super::{DotSet, Kind, Mark, Payload, Write};
-use crate::{records::key::StoredKey, time::hlc::Hlc};
+use crate::{records::key::is_sharded_client_key, time::hlc::Hlc};
 
 /// A record with at most one version, without its value.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -59,8 +59,4 @@ impl RecordHeader {
     pub(crate) fn has_value(&self, wall_ms: u64) -> bool {
         self.has_version && self.expires_ms.is_none_or(|at| at > wall_ms)
     }
-}
-
-fn is_sharded_client_key(key: &[u8]) -> bool {
-    matches!(StoredKey::parse(key), StoredKey::Client(database, _) if database.namespace().is_none())
 }

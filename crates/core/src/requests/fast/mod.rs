@@ -19,6 +19,7 @@ use super::{
     writes::offer::{Plan, terms},
 };
 use crate::{
+    base::copies::narrow,
     base::ids::{Epoch, Lsn, MemberNumber},
     base::small_sort::SmallSort,
     limits::{LARGE_MESSAGE_BYTES, STORED_KEY_BYTES},
@@ -32,7 +33,7 @@ use crate::{
     protocol::message::{Body, OpId},
     protocol::request::{
         Ack, Basis, Detail, FastKind, FastOutcome, Level, Op, Outcome, ReadAnswer, Receipt, Reply, Request,
-        WriteAnswer, narrow,
+        WriteAnswer,
     },
     protocol::task::Members,
     records::slot::Slot,

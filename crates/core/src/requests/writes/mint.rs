@@ -10,7 +10,7 @@ use crate::{
     operations::{Again, Check, LocalCopy, Minted, OperationKind, Origin, WriteStage},
     protocol::message::OpId,
     protocol::outbox::Forgets,
-    protocol::request::{Basis, Rejected},
+    protocol::request::{Basis, Level, Rejected},
     protocol::task::HintTask,
     records::slot::Slot,
     records::storage::{Refusal, SpaceUse},
@@ -117,11 +117,7 @@ impl Coordinator {
                 return None;
             }
         };
-        // Stand-ins, and writes that no majority orders, rely on times that never go back (rule R141).
-        let (level, owners) = (self.operations.get(op)?.level, cx.layout.owners(place.of_keys()));
-        let is_ordered_by_time = level.need.is_below_majority(owners.len())
-            || !level.strict && owners.iter().any(|owner| !cx.is_live(*owner));
-        let clock = if is_ordered_by_time { cx.clock.uncorrected(clock) } else { clock };
+        let clock = time_at_level(clock, place.of_keys(), self.operations.get(op)?.level, cx);
         let (epoch, bug, me) = (cx.layout.epoch(), cx.config.bug, cx.actor());
         let write = self.operations.write(op)?;
         let nothing = Token::EMPTY;
@@ -226,6 +222,14 @@ impl Coordinator {
         };
         self.send_write(op, Minted { write: Arc::new(write), copy: LocalCopy::Hint(lsn) }, None, cx);
     }
+}
+
+/// Stand-ins, and writes that no majority orders, rely on times that never go back (rule R141).
+pub(super) fn time_at_level(clock: Hlc, slot: Slot, level: Level, cx: &mut Context<'_>) -> Hlc {
+    let owners = cx.layout.owners(slot);
+    let is_ordered_by_time = level.need.is_below_majority(owners.len())
+        || !level.strict && owners.iter().any(|owner| !cx.is_live(*owner));
+    if is_ordered_by_time { cx.clock.uncorrected(clock) } else { clock }
 }
 
 /// The timestamp for this server's next write, or the reason why it cannot mint a write now.

@@ -2,6 +2,7 @@
 //! acknowledged. Before that, `line` orders the write, `mint` creates it, and `offer` checks it.
 
 pub(crate) mod line;
+pub(crate) mod listed;
 pub(crate) mod mint;
 pub(crate) mod offer;
 pub(crate) mod pending_relays;
@@ -27,9 +28,13 @@ use crate::{
 };
 use alloc::{boxed::Box, sync::Arc};
 use core::mem::take;
+use listed::ListedDeletes;
 
 impl Coordinator {
     pub(super) fn begin_write(&mut self, origin: Origin, slot: Slot, request: Request, cx: &mut Context<'_>) {
+        if let Op::DeleteListed { .. } = request.op {
+            return ListedDeletes::of(self).begin(origin, slot, request, cx);
+        }
         let usage = SpaceUse::of_write(!matches!(request.op, Op::Delete { .. }));
         if let Err(reason) = self.stand_ins.required_to_write(request.level, slot, usage, cx) {
             return origin.reply(Outcome::Rejected(reason), cx);
@@ -59,6 +64,7 @@ impl Coordinator {
             | Op::Rmw { .. }
             | Op::Once { .. }
             | Op::Await { .. }
+            | Op::DeleteListed { .. }
             | Op::Sweep { .. } => {
                 unreachable!("only `SET` and `DEL` are begun as writes")
             }
@@ -224,7 +230,7 @@ impl Coordinator {
         let Some(Operation { slot, level, kind: OperationKind::Write(write), .. }) =
             self.operations.expand_mut(op)
         else {
-            return;
+            return ListedDeletes::of(self).answered(op, from, Some(durable), cx);
         };
         if !take_member(&mut write.outstanding, from) {
             return;
@@ -282,7 +288,9 @@ impl Coordinator {
 
     /// A replica or stand-in will not take the write.
     pub(crate) fn write_failed(&mut self, op: OpId, member: MemberNumber, cx: &mut Context<'_>) {
-        let Some(write) = self.operations.write(op) else { return };
+        let Some(write) = self.operations.write(op) else {
+            return ListedDeletes::of(self).answered(op, member, None, cx);
+        };
         match write.stage {
             WriteStage::Offered(_) => return self.offer_answered(op, member, None, cx),
             WriteStage::Sent(_) => {}

@@ -171,7 +171,10 @@ impl RunHost<'_, '_> {
         }
         let write = match runner.peek() {
             Some(Dispatch::Request(
-                request @ Request { op: Op::Set { .. } | Op::Rmw { .. } | Op::Delete { .. }, .. },
+                request @ Request {
+                    op: Op::Set { .. } | Op::Rmw { .. } | Op::Delete { .. } | Op::DeleteListed { .. },
+                    ..
+                },
             )) => WriteIntent::of(request, runner.environment().deadline_ms),
             _ => None,
         };
@@ -195,6 +198,12 @@ impl RunHost<'_, '_> {
             _ if admission == Admission::Expired => handler.driver.reject(requester, Rejected::Overloaded),
             Dispatch::Request(request) => {
                 handler.client.session.note_own(&request.key, &request.op);
+                if let Op::DeleteListed { keys } = &request.op {
+                    for (key, _) in keys {
+                        handler.client.session.note_own(key, &request.op);
+                        handler.client.written.note_write(key, handler.connections);
+                    }
+                }
                 let size = handler.submit_sized(detail, part, request.slot(), request);
                 run.sized += usize::from(matches!(size, ReplySize::Known(_)));
                 run.running_bytes += handler.client.estimate(size, handler.queues.large_reply);

@@ -102,7 +102,7 @@ pub(super) fn score(key: &[u8], cx: &Context<'_>) -> u64 {
 pub(crate) fn note_request(slot: Slot, request: &Request, cx: &mut Context<'_>) {
     match request.op {
         Op::Get => note(slot, &request.key, false, cx),
-        Op::Delete { .. } | Op::Sweep { .. } | Op::Explain => {}
+        Op::Delete { .. } | Op::DeleteListed { .. } | Op::Sweep { .. } | Op::Explain => {}
         // The proposer notes the keys of a change. It must know of the client's earlier reads before it evicts.
         _ if is_namespaced(&request.key) => {
             let own = namespace_of(&request.key).map(UseScope::Namespace);
