@@ -15,6 +15,7 @@ mod dynamo;
 mod epochs;
 mod failover;
 mod feeds;
+mod flushes;
 mod full;
 mod gc;
 mod growth;

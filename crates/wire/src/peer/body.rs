@@ -90,6 +90,7 @@ variants! {
         83 => Snapshot { is_answer: bool, round: u64, content: Rest<{ crate::limits::SNAPSHOT_MESSAGE_BYTES }> },
         90 => Changes { is_answer: bool, round: u64, content: Rest<{ crate::limits::SNAPSHOT_MESSAGE_BYTES }> },
         95 => Uses(message: Rest<{ clockwise_core::limits::USES_MESSAGE_BYTES }>),
+        100 => Tombstones { op: OpId, writes: List<Write, { clockwise_core::limits::LISTED_DELETES.real }> },
     }
     by hand {
         3 => Read { op, key, digest, durable }: put_read, get_read,
