@@ -9,7 +9,7 @@
 //! | module | what it does |
 //! |---|---|
 //! | [`mod@run`], [`mod@catch`] | one run from its plan to its report; how long an injected bug stays hidden |
-//! | `world` | the whole cluster: handles events, runs clients, injects faults, and heals at the end |
+//! | `world` | the whole cluster: handles events, runs clients and consumers of feeds, injects faults, and heals at the end |
 //! | [`profile`] | fault profiles, and the plan of a run |
 //! | [`knobs`] | which limits are tiny in a run |
 //! | `server`, `clock` | one server: processes, disk and clocks |
@@ -21,7 +21,6 @@
 //! | `eviction` | servers that evict the keys of a cache, and their checker |
 //! | [`commands`] | clients that send Redis commands through the production runner, with their checkers |
 //! | `probes` | further clients that check progress, snapshots and size limits |
-//! | `feeds` | consumers of change feeds, whose copies must equal the cluster |
 //! | `event` | virtual time and the queue of events |
 //! | `client`, [`workload`] | the state of a client, and what it does next |
 //! | [`history`], [`checkers`] | what clients saw, and checks of what they were promised |
@@ -46,8 +45,6 @@ mod connection;
 #[doc(hidden)]
 pub mod event;
 mod eviction;
-#[doc(hidden)]
-pub mod feeds;
 #[doc(hidden)]
 pub mod frame;
 pub mod history;

@@ -3,12 +3,11 @@
 use crate::{
     apps::history::Health,
     checkers::{self, Violation},
-    feeds::FeedConsumers,
     knobs::KnobChoice,
     probes::{ProbeStats, Probes},
     profile::{OPERATIONS, Profile, RunPlan},
     server::SimServer,
-    world::World,
+    world::{World, feeds::FeedConsumers},
 };
 use clockwise_core::{bug::Bug, membership::gossip::Verdict};
 use std::{

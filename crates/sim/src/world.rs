@@ -7,6 +7,7 @@ pub mod buses;
 mod duties;
 mod effects;
 mod faults;
+pub mod feeds;
 mod final_checks;
 mod joining;
 mod layout_log;
@@ -28,7 +29,6 @@ use crate::{
     bottleneck::Bottleneck,
     client::{Client, ClientAnswer},
     event::{Event, FaultEnd, Queue},
-    feeds::FeedConsumers,
     history::{History, Operation},
     lasting::HungDisks,
     network::Network,
@@ -48,6 +48,7 @@ use clockwise_core::{
 use clockwise_wire::peer::cluster_tag;
 use duties::Duties;
 use fastrand::Rng;
+use feeds::FeedConsumers;
 use std::{collections::VecDeque, sync::Arc};
 
 /// The interval between the ticks of a shard.

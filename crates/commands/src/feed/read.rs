@@ -28,7 +28,7 @@ const BATCH_BYTES: Knob = knob!(BATCH_BYTES, 4 << 20, 1..=2_048);
 /// ... or this many of its keys must be read one by one.
 const BATCH_READS: Knob = knob!(BATCH_READS, 1_024, 1..=8);
 /// A cell whose page is empty is asked again, at most this often for one batch.
-const ROUNDS: usize = 4;
+const ROUNDS: Knob = knob!(ROUNDS, 4, 1..=2);
 const START_AGAIN: &str = "Empty the consumer's copy, and read the feed from the start";
 
 /// Some changes, and the position after them.
@@ -109,7 +109,7 @@ impl<C: FeedCluster> FeedRead<'_, C> {
         // The cell that is furthest behind goes first, so that large values in the others do not starve it.
         due.sort_by_key(|cell| position.cells[*cell].reached());
         let mut batch = FeedBatch { changes: Vec::new(), position };
-        for _ in 0..ROUNDS {
+        for _ in 0..ROUNDS.get() {
             let mut pages = self.take_pages(&batch.position, &due, &selection, is_selected).await?;
             let trees = self.trees(&pages, is_selected).await?;
             for page in &mut pages {

@@ -67,7 +67,7 @@ impl Backup {
     pub fn run(self) -> CommandResult {
         match &self.dir {
             Some(to) => self.copy_folders(to),
-            None => self.whole.run(&self.server),
+            None => super::backups::back_up(self.whole, &self.server),
         }
     }
 

@@ -1,6 +1,5 @@
 //! An incremental backup of one slot, which reads only the changes between snapshots (rule R153).
 
-use super::ledger::SlotContents;
 use bytes::Bytes;
 use clockwise_core::{
     base::ids::Dot,
@@ -12,13 +11,13 @@ use clockwise_core::{
     },
     time::hlc::Hlc,
 };
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// What the backups so far have stored.
 #[derive(Clone, Default, Debug)]
 pub(super) struct IncrementalCopy {
     pub(super) position: CellPosition,
-    pub(super) contents: SlotContents,
+    pub(super) contents: BTreeMap<Bytes, Bytes>,
     /// How many backups have read only the changes.
     pub(super) increments: u64,
     last_flush: Option<Dot>,

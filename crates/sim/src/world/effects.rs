@@ -1,9 +1,8 @@
 //! Carries out the effects of servers: syncs logs, runs jobs, sends and receives frames.
 
-use super::{duties::Duties, narrow};
+use super::{duties::Duties, feeds::FeedConsumers, narrow};
 use crate::{
     event::Event,
-    feeds::FeedConsumers,
     network::{Frame, Sent},
     random::span,
     server::{ProcessState, ShardInput},

@@ -7,10 +7,10 @@ use clockwise_core::{
     records::{key::Namespace, slot::Slot},
 };
 use clockwise_sim::{
-    feeds::FeedConsumers,
     probes::{Calls, ProbeTarget},
     profile::{Profile, RunPlan},
     server::Stop,
+    world::feeds::FeedConsumers,
 };
 
 /// Longer than the fence, and the passes that make it a floor.
@@ -25,6 +25,8 @@ fn check(servers: usize, bug: Bug, scenario: fn(&mut Lab)) {
             gc: true,
             ..RunPlan::quiet(servers, bug)
         });
+        // The profile is only for the commands that its servers know.
+        lab.world.apps = None;
         scenario(&mut lab);
         lab.world.heal();
         lab.wait_ms(3_000);
@@ -72,6 +74,8 @@ impl Lab {
             ProbeTarget { server: 0, namespace, level: Level::DEFAULT, slots: (Slot::FIRST, Slot::FIRST) };
         let call = calls.send(&mut self.world, to, pipeline);
         while !calls.replies.contains_key(&call) && calls.step(&mut self.world) {}
+        let replies = format!("{:?}", calls.replies[&call]);
+        assert!(!replies.contains("Error"), "{replies}");
         self.wait_ms(2_000);
     }
 }

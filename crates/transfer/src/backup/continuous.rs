@@ -78,7 +78,8 @@ impl ContinuousBackup {
         RunningCluster::check(&self.cluster)?;
         let (location, mut state) = ((self.open)()?, ContinuousState::default());
         let feed = self.feed(&location)?.1;
-        state.line = if full { None } else { PointLine::open(&location, self.cluster.id())? };
+        // A backup creates the folder, replaces a damaged chain, and reports any other failure.
+        state.line = if full { None } else { PointLine::open(&location, self.cluster.id()).ok().flatten() };
         if state.line.is_none() {
             state.line = Some(self.begin_line(&location, full, feed)?);
         }

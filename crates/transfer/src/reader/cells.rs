@@ -8,8 +8,8 @@ use super::{
     hints,
     listing::Listing,
     moment::take_together,
-    relay::SnapshotSession,
-    window::{ListedShare, WindowEnd, WindowReader, lost},
+    relay::{SnapshotSession, lost},
+    window::{ListedShare, WindowEnd, WindowReader},
 };
 use crate::{
     Cluster, Key, ReplyError, Result,

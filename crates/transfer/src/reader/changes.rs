@@ -1,6 +1,6 @@
 //! Narrows the snapshots of a backup to what has changed since those of an earlier one (rule R153).
 
-use super::{relay::SnapshotSession, window::lost};
+use super::relay::{SnapshotSession, lost};
 use crate::{Result, entry::Namespace};
 use bytes::Bytes;
 use clockwise_core::{

@@ -11,7 +11,7 @@ use clockwise_core::{
     limits::SNAPSHOT_IDLE_MS,
     records::slot::Slot,
     requests::feed::CellPosition,
-    requests::snapshot::{SnapshotQuery, SnapshotQuestion, SnapshotRelay, SnapshotSources},
+    requests::snapshot::{NoMajority, SnapshotQuery, SnapshotQuestion, SnapshotRelay, SnapshotSources},
 };
 use clockwise_wire::resp::{Reply, encode_command};
 use std::{
@@ -23,6 +23,15 @@ use std::{
 const KEEP: Duration = Duration::from_millis(SNAPSHOT_IDLE_MS / 10);
 /// Most questions that are sent before their answers are needed. Each takes a connection, and one of a member's few jobs.
 const EXPECTED: usize = 3;
+
+/// The error of a snapshot that lacks a majority. Another attempt may succeed.
+pub(super) fn lost(NoMajority(slot): NoMajority) -> crate::Error {
+    err!(
+        Unavailable,
+        "slot {} could not be read: NOQUORUM too few of its owners have a snapshot",
+        slot.number()
+    )
+}
 
 /// One snapshot. It ends when this is dropped.
 pub(super) struct SnapshotSession {

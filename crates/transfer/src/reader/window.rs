@@ -4,7 +4,7 @@
 use super::{
     ReadOptions,
     baseline::{Baseline, ReadEntry},
-    relay::SnapshotSession,
+    relay::{SnapshotSession, lost},
 };
 use crate::{
     Digest, Entry, Error, ErrorKind, Key, Result, Sibling, Value, err,
@@ -17,7 +17,7 @@ use clockwise_core::{
     records::version::{Record, Value as StoredValue, Version},
     records::{key, slot::Slot},
     requests::snapshot::Committed,
-    requests::snapshot::{JoinedRecord, NoMajority, SnapshotReader},
+    requests::snapshot::{JoinedRecord, SnapshotReader},
 };
 use ring::digest;
 use std::{collections::BTreeMap, mem::take, sync::Arc};
@@ -29,15 +29,6 @@ const KEY_OVERHEAD_BYTES: usize = 512;
 
 /// Owners list values while at least this part of the listed bytes is needed.
 const NEEDED_PART: usize = 4;
-
-/// The error of a snapshot that lacks a majority. Another attempt may succeed.
-pub(super) fn lost(NoMajority(slot): NoMajority) -> Error {
-    err!(
-        Unavailable,
-        "slot {} could not be read: NOQUORUM too few of its owners have a snapshot",
-        slot.number()
-    )
-}
 
 /// The digest of a deleted key.
 const DELETED: Digest = Digest([0; 16]);

@@ -208,6 +208,14 @@ impl Arrivals {
         }
     }
 
+    /// The slots of a cell whose arrivals are not noted, because this server [withholds](Context::withholds) them. Ascending.
+    pub(crate) fn incomplete_slots(cell: u16, cx: &Context<'_>) -> Vec<Slot> {
+        if cx.replica.partials.known && cx.replica.partials.slots.is_empty() {
+            return Vec::new();
+        }
+        Slot::of_cell(cell).filter(|slot| cx.withholds(*slot)).collect()
+    }
+
     /// The highest GC watermark that the feeds allow.
     pub(crate) fn hold(slot: Slot, cx: &Context<'_>) -> Hlc {
         let holds = cx.replica.arrivals.holds.iter().filter(|_| !cx.config.bug.is(Bug::FeedWithoutHold));

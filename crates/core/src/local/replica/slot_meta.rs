@@ -206,14 +206,6 @@ impl Context<'_> {
         !self.is_complete(slot) && self.holds(slot)
     }
 
-    /// The slots of a cell that this server [withholds](Context::withholds), ascending.
-    pub(crate) fn incomplete_slots(&self, cell: u16) -> Vec<Slot> {
-        if self.replica.partials.known && self.replica.partials.slots.is_empty() {
-            return Vec::new();
-        }
-        Slot::of_cell(cell).filter(|slot| self.withholds(*slot)).collect()
-    }
-
     /// Whether the slot is damaged and no other server has a copy. Nobody can tell whether missing keys were lost, so an operator must
     /// accept the loss.
     pub(crate) fn is_lost(&self, slot: Slot) -> bool {

@@ -7,7 +7,7 @@ use crate::{
     base::varint::{Malformed, Reader, put_u64},
     bug::Bug,
     limits::{CELLS, FEED_FENCE_MS, SLOTS},
-    local::replica::{Context, proposals::Acceptor},
+    local::replica::{Context, arrivals::Arrivals, proposals::Acceptor},
     records::slot::Slot,
     time::hlc::Hlc,
 };
@@ -34,7 +34,7 @@ impl Report {
         oldest_hint: Hlc,
         cx: &mut Context<'_>,
     ) -> Report {
-        let (bug, incomplete) = (cx.config.bug, cx.incomplete_slots(cell));
+        let (bug, incomplete) = (cx.config.bug, Arrivals::incomplete_slots(cell, cx));
         let is_steady = incomplete.is_empty() && cx.layout_record.next().is_none();
         let floor =
             if is_steady && cx.clocks.may_collect() { own_floor(cell, oldest_hint, cx) } else { Hlc::ZERO };

@@ -26,7 +26,7 @@ const ROWS: Knob = knob!(ROWS, 4_096, 1..=8);
 /// A scan's answer ends when it has passed this many bytes.
 const READ_BYTES: Knob = knob!(READ_BYTES, 16 << 20, 1..=2_048);
 /// The most answers of a shard that wait for a scan or for the log.
-const OPEN_ANSWERS: usize = 256;
+const OPEN_ANSWERS: Knob = knob!(OPEN_ANSWERS, 256, 48..=64);
 
 /// The rows of an answer, and where they end.
 struct Rows {
@@ -207,7 +207,7 @@ impl ChangeLister {
         cx: &mut Context<'_>,
     ) {
         let (first, cell) = (asker.2, asker.2.cell());
-        if self.scans.len() + self.ready.len() >= OPEN_ANSWERS {
+        if self.scans.len() + self.ready.len() >= OPEN_ANSWERS.get() {
             return self.refuse(asker);
         }
         let mut report = Report::of(&query.position, cell, query.until, hints.oldest(), cx);

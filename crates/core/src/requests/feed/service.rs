@@ -6,8 +6,10 @@ use super::{
     rows::ChangeLister,
 };
 use crate::{
+    Knob,
     base::ids::{Epoch, MemberNumber},
     base::small_sort::SmallSort,
+    knob,
     limits::FEED_FENCE_MS,
     local::{hints::Hints, replica::Context},
     protocol::message::{Body, Fitness},
@@ -18,7 +20,7 @@ use alloc::{collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
 
 /// The most questions of readers that wait for members.
-const ROUNDS: usize = 512;
+const ROUNDS: Knob = knob!(ROUNDS, 512, 40..=64);
 /// The longest wait for a majority.
 const MAJORITY_MS: u64 = 15_000;
 /// The further wait for the other members, ...
@@ -75,7 +77,7 @@ impl FeedService {
         hints: &Hints,
         cx: &mut Context<'_>,
     ) {
-        if self.rounds.len() >= ROUNDS {
+        if self.rounds.len() >= ROUNDS.get() {
             return cx.out.replies.push((ticket, Outcome::Rejected(Rejected::Overloaded)));
         }
         let (me, everyone) = (cx.config.me, cx.layout_record.everyone());

@@ -8,10 +8,11 @@
 //! | `query` | the questions and answers, and their bytes |
 //! | `lookup` | answers from a pin, on a thread that may wait for the disk |
 //! | `pins` | the pins of a shard, and the pause of its acknowledgements |
-//! | `flushes` | the slots whose owners disagree on the last flush |
+//! | `changes` | what has changed since an earlier snapshot |
 //! | `service` | takes a snapshot for a client, and passes the client's questions to the owners |
 //! | `reader` | in the client: joins the pins of a majority |
 
+mod changes;
 mod committed;
 mod lookup;
 mod pins;
@@ -19,7 +20,8 @@ mod query;
 mod reader;
 mod service;
 
+pub use changes::CellChanges;
 pub use committed::Committed;
 pub use query::{Position, SnapshotQuery, SnapshotQuestion, SnapshotSources};
-pub use reader::{CellChanges, JoinedRecord, NoMajority, SnapshotReader, SnapshotRelay};
+pub use reader::{JoinedRecord, NoMajority, SnapshotReader, SnapshotRelay};
 pub(crate) use service::SnapshotService;

@@ -3,7 +3,10 @@
 //! With the proposals of all pins, every majority has the same decided writes. So another owner can replace one that fails, even in the
 //! middle of a slot.
 
-use super::query::{LIST_LENGTH, Position, SnapshotQuestion, SnapshotSources, open};
+use super::{
+    changes::CellChanges,
+    query::{LIST_LENGTH, Position, SnapshotQuestion, SnapshotSources, open},
+};
 use crate::{
     base::ids::{Dot, MemberNumber},
     base::small_map::SmallMap,
@@ -63,17 +66,6 @@ impl JoinedRecord {
         }
         self.record.join(&other.record);
     }
-}
-
-/// How a snapshot differs from an earlier one. The lists have one element for each slot of the cell.
-#[derive(Debug)]
-pub struct CellChanges {
-    /// For the next snapshot.
-    pub position: CellPosition,
-    /// See [`SnapshotReader::list_only`]. `None`: nothing has changed. Zero: any key may have changed.
-    pub since: Vec<Option<Hlc>>,
-    /// The keys of the sharded keyspace and of the namespace, as one owner counts them. Some may have expired.
-    pub keys: Vec<[u64; 2]>,
 }
 
 /// Why an attempt has ended.
@@ -187,7 +179,7 @@ impl<R: SnapshotRelay> SnapshotReader<R> {
     /// The position of this snapshot, if `earlier` was given to [`SnapshotQuestion::Hold`], and what has changed since.
     pub fn changes(&mut self, earlier: &CellPosition) -> Result<CellChanges, NoMajority> {
         let cell = self.slots[0].cell();
-        let mut reports = self.with_failover(|reader| {
+        let reports = self.with_failover(|reader| {
             let mut reports = Vec::new();
             for member in reader.sources.members() {
                 reader.rows(SnapshotQuestion::Arrivals(member), |_, _, report| {
@@ -197,27 +189,7 @@ impl<R: SnapshotRelay> SnapshotReader<R> {
             reader.slots.iter().try_for_each(|slot| reader.majority(*slot).map(drop))?;
             Ok(reports)
         })?;
-        let is_fit = |owner: &MemberNumber| reports.iter().any(|it| it.member == *owner && !it.is_behind);
-        if self
-            .sources
-            .slots
-            .iter()
-            .all(|(majority, owners)| owners.iter().filter(|it| is_fit(it)).count() >= *majority)
-        {
-            self.sources.slots.iter_mut().for_each(|(_, owners)| owners.retain(is_fit));
-            reports.retain(|it| !it.is_behind);
-        }
-        let keys = |(at, (_, owners)): (usize, &(usize, Vec<MemberNumber>))| {
-            reports
-                .iter()
-                .find(|it| owners.first() == Some(&it.member))
-                .map_or([0; 2], |it| it.slots[at].keys)
-        };
-        Ok(CellChanges {
-            position: earlier.at_moment(&reports, self.sources.wall_ms),
-            since: earlier.changes_until(&reports, self.sources.wall_ms),
-            keys: self.sources.slots.iter().enumerate().map(keys).collect(),
-        })
+        Ok(CellChanges::of(earlier, reports, &mut self.sources))
     }
 
     /// From now on only the records after these times are listed, and these stored keys. Call it before reading.

@@ -1,7 +1,6 @@
 //! `backup --to`: backs up the whole cluster, reports that to the servers, and prunes.
 
 use super::{
-    continuous,
     flags::{LocationFlags, RetentionFlags},
     pages,
 };
@@ -32,7 +31,7 @@ pub struct BackupTo {
     pub(super) full: bool,
     /// Keep running, and add a point every few seconds. `restore --at` can go to each
     #[arg(long, conflicts_with = "json")]
-    continuous: bool,
+    pub(super) continuous: bool,
     /// The time between two points
     #[arg(long, value_name = "SPAN", default_value = "10s", env = "CLOCKWISE_BACKUP_EVERY", value_parser = parse_ms)]
     pub(super) every: u64,
@@ -76,11 +75,8 @@ impl BackupTo {
         !progress.may_lack_writes()
     }
 
-    /// Makes the backup.
-    pub fn run(self, server: &ServerFlags) -> CommandResult {
-        if self.continuous {
-            return continuous::run(&self, server);
-        }
+    /// Makes one backup.
+    pub(super) fn run_once(self, server: &ServerFlags) -> CommandResult {
         let location = self.location.open(self.to.as_deref().unwrap_or_default())?;
         let (cluster, credentials) = (self.transfer.cluster(server)?, server.credentials()?);
         let line = self.transfer.show_progress();

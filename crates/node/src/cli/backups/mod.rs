@@ -18,6 +18,11 @@ use flags::{RetentionFlags, StorageFlags};
 use serde_json::json;
 use std::{path::PathBuf, process::ExitCode};
 
+/// Makes one backup, or runs a continuous one.
+pub(super) fn back_up(flags: BackupTo, server: &crate::flags::ServerFlags) -> CommandResult {
+    if flags.continuous { continuous::run(&flags, server) } else { flags.run_once(server) }
+}
+
 /// The command line without the variables `CLOCKWISE_BACKUP_*`. clap counts a variable as a conflict with `backup DIR` and
 /// `restore COPY`, but only a flag that was typed is one.
 pub(super) fn without_variables(command: Command) -> Command {
