@@ -7,7 +7,7 @@ use super::{
     changes::{ChangePlan, ReadMark, ReadMoment},
     hints,
     listing::Listing,
-    moment::take_together,
+    moment::{side_by_side, take_together},
     relay::{SnapshotSession, lost},
     window::{ListedShare, WindowEnd, WindowReader},
 };
@@ -175,18 +175,28 @@ impl CellScan {
         let (mut joint, mut committed) = (BTreeMap::new(), Committed::default());
         let namespaces = self.wanted.keyspaces.iter().flatten().copied();
         let mut plan = self.earlier.as_ref().map(|it| ChangePlan::new(it, namespaces, time_ms));
-        for (cell, (session, sources, server)) in (0..CELLS).zip(taken) {
-            let mut snapshot = SnapshotReader::new(session, sources, Slot::of_cell(cell).collect(), None)
-                .map_err(|why| Setback::at(&server, lost(why)))?;
-            if self.needs_all_owners {
-                snapshot.join_all_owners();
+        // Each cell takes about ten round trips.
+        let needs_all_owners = self.needs_all_owners;
+        let prepared =
+            side_by_side((0..CELLS).zip(taken).collect(), |(cell, (session, sources, server))| {
+                let (failed, mut own) = (|why| Setback::at(&server, lost(why)), Committed::default());
+                let mut snapshot = SnapshotReader::new(session, sources, Slot::of_cell(cell).collect(), None)
+                    .map_err(failed)?;
+                if needs_all_owners {
+                    snapshot.join_all_owners();
+                }
+                let changes =
+                    mark.map(|it| snapshot.changes(&it.position(cell))).transpose().map_err(failed)?;
+                if !own.add(&mut snapshot).map_err(failed)? {
+                    return Err(err!(Unavailable, "a RENAME of an older release is not finished yet").into());
+                }
+                Ok((snapshot, changes, own, server))
+            })?;
+        for (cell, (mut snapshot, changes, own, server)) in (0..CELLS).zip(prepared) {
+            if let Some((plan, changes)) = plan.as_mut().zip(changes) {
+                plan.narrow(cell, changes, &mut snapshot).map_err(|error| Setback::at(&server, error))?;
             }
-            if let Some(plan) = &mut plan {
-                plan.narrow(cell, &mut snapshot).map_err(|error| Setback::at(&server, error))?;
-            }
-            if !committed.add(&mut snapshot).map_err(|why| Setback::at(&server, lost(why)))? {
-                return Err(err!(Unavailable, "a RENAME of an older release is not finished yet").into());
-            }
+            committed.extend(own);
             joint.insert(cell, (snapshot, server));
         }
         (self.joint, self.committed) = (joint, Some(Arc::new(committed)));

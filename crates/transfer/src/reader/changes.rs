@@ -7,7 +7,10 @@ use clockwise_core::{
     base::varint::{Malformed, Reader, put_bytes, put_u64},
     limits::{CELLS, SLOTS},
     records::slot::Slot,
-    requests::{feed::CellPosition, snapshot::SnapshotReader},
+    requests::{
+        feed::CellPosition,
+        snapshot::{CellChanges, SnapshotReader},
+    },
     time::hlc::Hlc,
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -105,8 +108,12 @@ impl<'a> ChangePlan<'a> {
     }
 
     /// Takes the next cell.
-    pub(super) fn narrow(&mut self, cell: u16, snapshot: &mut SnapshotReader<SnapshotSession>) -> Result<()> {
-        let mut changes = snapshot.changes(&self.earlier.position(cell)).map_err(lost)?;
+    pub(super) fn narrow(
+        &mut self,
+        cell: u16,
+        mut changes: CellChanges,
+        snapshot: &mut SnapshotReader<SnapshotSession>,
+    ) -> Result<()> {
         for ((slot, since), keys) in Slot::of_cell(cell).zip(&mut changes.since).zip(changes.keys) {
             let (number, namespace) = (slot.number(), self.namespaces.get(&slot.number()).copied());
             let known = self.earlier.namespaces.get(&number).copied();

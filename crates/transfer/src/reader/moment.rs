@@ -33,7 +33,7 @@ pub(super) fn take_together(
     released.map(|all| (all, time_ms))
 }
 
-fn side_by_side<T: Send, R: Send>(
+pub(super) fn side_by_side<T: Send, R: Send>(
     inputs: Vec<T>,
     work: impl Fn(T) -> Result<R, Setback> + Sync,
 ) -> Result<Vec<R>, Setback> {

@@ -210,7 +210,7 @@ impl Arrivals {
 
     /// The slots of a cell whose arrivals are not noted, because this server [withholds](Context::withholds) them. Ascending.
     pub(crate) fn incomplete_slots(cell: u16, cx: &Context<'_>) -> Vec<Slot> {
-        if cx.replica.partials.known && cx.replica.partials.slots.is_empty() {
+        if cx.replica.partials.is_known_empty() {
             return Vec::new();
         }
         Slot::of_cell(cell).filter(|slot| cx.withholds(*slot)).collect()

@@ -42,6 +42,12 @@ pub(super) struct Partials {
     slots: BTreeMap<Slot, Partial>,
 }
 
+impl Partials {
+    pub(super) fn is_known_empty(&self) -> bool {
+        self.known && self.slots.is_empty()
+    }
+}
+
 impl Replica {
     /// Whether a slot is known to be incomplete.
     pub(crate) fn is_partial(&self, slot: Slot) -> bool {

@@ -26,6 +26,11 @@ impl Committed {
         Ok(true)
     }
 
+    /// Adds the attempts of other cells.
+    pub fn extend(&mut self, other: Committed) {
+        self.0.extend(other.0);
+    }
+
     /// Whether every lock stands for its old value.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
