@@ -5,6 +5,7 @@ use clockwise_core::{
     bug::Bug,
     protocol::request::Level,
     records::{key::Namespace, slot::Slot},
+    shard::Capacity,
 };
 use clockwise_sim::{
     probes::{Calls, ProbeTarget},
@@ -23,6 +24,7 @@ fn check(servers: usize, bug: Bug, scenario: fn(&mut Lab)) {
             profile: Profile::NamespacesThree,
             anti_entropy: true,
             gc: true,
+capacity: Capacity { large_slot_keys: 100, ..Capacity::default() },
             ..RunPlan::quiet(servers, bug)
         });
         // The profile is only for the commands that its servers know.
@@ -196,10 +198,11 @@ fn a_write_that_one_disk_has_is_repaired_before_it_is_delivered() {
 fn a_write_is_delivered_only_when_it_is_synced() {
     check(3, Bug::FeedOfUnsyncedWrites, |lab| {
         lab.consume(1, None);
+        lab.set(1, ALL);
+        lab.wait_ms(100);
         lab.world.servers.iter_mut().for_each(|server| server.disk_slowness = 5_000);
         // The second write waits in memory while the first is synced.
-        for key in ["first", "second"] {
-            lab.use_key(key);
+        for _ in 0..2 {
             lab.send(1, plain(), ALL, None);
             lab.wait_ms(50);
         }
