@@ -19,7 +19,6 @@ impl Driver {
                     is_shrinking: engine.poll_shrink(),
                     cells: engine.cell_sizes().collect(),
                     engine: engine.stats(),
-                    unflushed_bytes: engine.unflushed_bytes(),
                     has_replaced_tables: engine.has_replaced_tables(),
                 });
             }

@@ -10,6 +10,8 @@ pub struct EngineStats {
     /// Memory of closed memtables, in bytes, until it is freed after their flush. Memory that only a scan still uses is
     /// not counted.
     pub frozen_bytes: u64,
+    /// Memory of the active and closed memtables that have no table yet, in bytes.
+    pub unflushed_bytes: u64,
     /// Memory of flushed memtables that stay for lookups, in bytes.
     pub retained_bytes: u64,
     /// Memory of the cache, in bytes: blocks and records.
@@ -92,12 +94,6 @@ impl Engine {
         self.cells.iter().map(|cell| cell.live_keys()).sum()
     }
 
-    /// The memory of the memtables that no table has yet.
-    pub fn unflushed_bytes(&self) -> u64 {
-        let frozen = self.cells.iter().flat_map(|cell| &cell.frozen).map(|it| it.memtable.bytes());
-        (self.cells.iter().map(|cell| cell.active.bytes()).chain(frozen).sum::<usize>()) as u64
-    }
-
     /// The bytes of all batches for the log, including the one that is not taken yet.
     pub fn logged_bytes(&self) -> u64 {
         self.stats.logged_bytes + self.batch.bytes() as u64
@@ -108,6 +104,9 @@ impl Engine {
         let mut stats = self.stats;
         stats.refusals = self.backlog_refusals.get();
         [stats.active_bytes, stats.frozen_bytes, stats.retained_bytes] = self.memtables.bytes();
+        let frozen = self.cells.iter().flat_map(|cell| &cell.frozen).map(|it| it.memtable.bytes());
+        stats.unflushed_bytes =
+            self.cells.iter().map(|it| it.active.bytes()).chain(frozen).sum::<usize>() as u64;
         stats.cache_bytes = self.cache.used_bytes() as u64;
         stats.record_bytes = self.cache.record_bytes() as u64;
         stats.records = self.cache.records() as u64;

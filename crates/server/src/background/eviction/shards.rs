@@ -146,7 +146,7 @@ impl<'a> ShardAccess<'a> {
             reserve: shards[0].engine.disk_reserve_bytes,
             limit: self.shared.run_time.current().values.evict_above_bytes,
             log: self.shared.metrics.log.get().kept_bytes,
-            memtables: sum(|shard| shard.unflushed_bytes),
+            memtables: sum(|shard| shard.engine.unflushed_bytes),
             hints: self.shared.metrics.hint_bytes(),
             cells: shards.iter().flat_map(|shard| &shard.cells).copied().collect(),
             logged: sum(|shard| shard.engine.logged_bytes),

@@ -46,7 +46,6 @@ pub(crate) enum EvictionRequest {
 pub(crate) struct ShardUsage {
     pub(crate) cells: Vec<CellSize>,
     pub(crate) engine: EngineStats,
-    pub(crate) unflushed_bytes: u64,
     pub(crate) is_shrinking: bool,
     pub(crate) has_replaced_tables: bool,
 }
