@@ -1,6 +1,6 @@
 //! Change feeds (rules R150 to R152). Each scenario leaves the consumer's copy right, and wrong with its bug.
 
-use super::{ALL, Lab, ONE, QUORUM, plain};
+use super::{ALL, Lab, ONE, QUORUM};
 use clockwise_core::{
     bug::Bug,
     protocol::request::Level,
@@ -24,7 +24,7 @@ fn check(servers: usize, bug: Bug, scenario: fn(&mut Lab)) {
             profile: Profile::NamespacesThree,
             anti_entropy: true,
             gc: true,
-capacity: Capacity { large_slot_keys: 100, ..Capacity::default() },
+            capacity: Capacity { large_slot_keys: 100, ..Capacity::default() },
             ..RunPlan::quiet(servers, bug)
         });
         // The profile is only for the commands that its servers know.
@@ -68,6 +68,16 @@ impl Lab {
             lab.stop(3, Stop::Clean);
             [1, 2].into_iter().for_each(|server| lab.start(server));
         });
+    }
+
+    /// Writes twice through the first of these servers. The second write stays in their memory while they sync the first.
+    fn write_unsynced(&mut self, servers: &[usize]) {
+        self.wait_ms(100);
+        servers.iter().for_each(|server| self.world.servers[server - 1].disk_slowness = 10_000);
+        for _ in 0..2 {
+            self.send(servers[0], super::causal(), ALL, None);
+            self.wait_ms(50);
+        }
     }
 
     fn run(&mut self, namespace: Option<Namespace>, pipeline: &str) {
@@ -165,12 +175,12 @@ fn a_write_from_below_the_floor_is_refused() {
         lab.consume(reader, None);
         let mut frames = Vec::new();
         lab.unread(|lab| {
+            lab.set(writer, ALL);
             let cuts = [late, owners[2], reader].map(|to| (to, lab.cut(writer, to)));
-            lab.send(writer, plain(), ALL, None);
-            lab.wait_ms(20);
-            lab.stop(writer, Stop::Kill);
+            lab.write_unsynced(&[writer]);
+            lab.stop(writer, Stop::Power);
             [frames, _, _] = cuts.map(|(to, cut)| lab.world.network.heal(writer - 1, to - 1, cut, 0).1);
-            lab.world.replace_disk(writer - 1);
+            lab.world.servers[writer - 1].disk_slowness = 1;
             lab.start(writer);
         });
         lab.wait_ms(3 * FINAL_MS);
@@ -186,9 +196,14 @@ fn a_write_that_one_disk_has_is_repaired_before_it_is_delivered() {
     check(4, Bug::FeedOfMinorityWrites, |lab| {
         let (owners, reader) = (lab.owners(), lab.others()[0]);
         lab.consume(reader, None);
-        let _ = [owners[1], owners[2]].map(|to| lab.cut(owners[0], to));
-        lab.set(owners[0], ONE);
-        lab.wait_ms(600);
+        lab.unread(|lab| {
+            lab.stop(reader, Stop::Clean);
+            let _ = [owners[1], owners[2]].map(|to| lab.cut(owners[0], to));
+            lab.set(owners[0], ONE);
+            lab.wait_ms(3_000);
+            lab.start(reader);
+        });
+        lab.wait_ms(3_000);
         lab.stop(owners[0], Stop::Kill);
         lab.world.replace_disk(owners[0] - 1);
     });
@@ -199,13 +214,7 @@ fn a_write_is_delivered_only_when_it_is_synced() {
     check(3, Bug::FeedOfUnsyncedWrites, |lab| {
         lab.consume(1, None);
         lab.set(1, ALL);
-        lab.wait_ms(100);
-        lab.world.servers.iter_mut().for_each(|server| server.disk_slowness = 5_000);
-        // The second write waits in memory while the first is synced.
-        for _ in 0..2 {
-            lab.send(1, plain(), ALL, None);
-            lab.wait_ms(50);
-        }
+        lab.write_unsynced(&[1, 2, 3]);
         lab.wait_ms(900);
         (1..=3).for_each(|server| lab.stop(server, Stop::Power));
     });

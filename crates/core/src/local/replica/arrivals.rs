@@ -124,8 +124,6 @@ pub(crate) struct Arrivals {
     cells: Vec<Option<CellArrivals>>,
     keys: Copies,
     recent_bytes: usize,
-    /// What is being stored comes from another owner's records, so it has arrived there first.
-    pub(super) is_copying: bool,
     pub(crate) holds: Vec<FeedHold>,
 }
 
@@ -174,9 +172,6 @@ impl Arrivals {
             cell.slots[at].1 = stamp;
         }
         cell.slots[at].0 = stamp.max(cell.slots[at].0);
-        if all.is_copying {
-            return;
-        }
         if cell.asked_ms.is_none() {
             cell.dropped = cell.dropped.max(stamp);
             return;

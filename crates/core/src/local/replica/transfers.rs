@@ -54,9 +54,7 @@ pub(crate) fn step_bytes(cx: &Context<'_>) -> usize {
 /// Stores what a transfer has brought, so that it does not count as writes of clients.
 pub(crate) fn store<R>(store: impl FnOnce(&mut Context<'_>) -> R, cx: &mut Context<'_>) -> R {
     let before = cx.store.write_load().logged_bytes;
-    let was_copying = core::mem::replace(&mut cx.replica.arrivals.is_copying, true);
     let result = store(cx);
-    cx.replica.arrivals.is_copying = was_copying;
     cx.replica.transfers.note_logged(cx.store.write_load().logged_bytes.saturating_sub(before));
     result
 }
