@@ -191,9 +191,11 @@ impl Restorable<'_> {
     fn survey(&self, destinations: &Destinations<'_>, options: &RestoreOptions) -> Result<Survey> {
         let RestoreOptions { mode, delete_extra, dry_run, .. } = *options;
         if delete_extra && self.saved.summary().may_lack_writes() {
-            return Err("the backup may lack writes, so --delete-extra could delete good keys"
-                .to_owned()
-                .into());
+            return Err(
+                "the backup may lack writes, so --delete-extra could delete good keys: choose another one"
+                    .to_owned()
+                    .into(),
+            );
         }
         let resumes = Cell::new(false);
         let present = |keyspace| {

@@ -324,7 +324,8 @@ impl CellScan {
 impl EntrySource for CellScan {
     fn begin(&mut self) -> Result<Option<ReadMoment>> {
         if !std::mem::replace(&mut self.has_begun, true) && self.cluster.namespace().is_none() {
-            self.needs_all_owners = hints::await_delivery(&self.cluster, &self.options.progress);
+            let is_continuous = self.earlier.as_ref().is_some_and(|(mark, _)| mark.feed != 0);
+            self.needs_all_owners = hints::await_hints(&self.cluster, &self.options.progress, is_continuous);
             if self.all == ALL && !self.cluster.is_confined() {
                 self.take_joint_snapshots()?;
             }

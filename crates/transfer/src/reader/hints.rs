@@ -30,6 +30,11 @@ struct HintSurvey {
 /// Returns when no server holds an earlier write for an owner that is up, or after the cluster's patience. Warns unless it is certain
 /// that the owners have all acknowledged writes. True: a stand-in may be down, so a write may be at only one owner.
 pub fn await_delivery(cluster: &Cluster, progress: &Progress) -> bool {
+    await_hints(cluster, progress, false)
+}
+
+/// The same. `is_urgent`: in a cluster without stand-ins, all owners are read instead of waiting while one of them catches up.
+pub(super) fn await_hints(cluster: &Cluster, progress: &Progress, is_urgent: bool) -> bool {
     // A namespace has no stand-ins.
     if cluster.namespace().is_some() {
         return false;
@@ -53,6 +58,7 @@ pub fn await_delivery(cluster: &Cluster, progress: &Progress) -> bool {
                 .warn_of_gap(format!("{why}, so writes that only stand-ins have acknowledged may be missing"))
         };
         match survey.doubt.or(split) {
+            Some(Doubt::Passing(_)) if is_urgent && !survey.has_stand_ins => return true,
             Some(Doubt::Passing(why)) if began.elapsed() < cluster.patience() => {
                 progress.set_obstacle(Some(why));
                 thread::sleep(POLL);

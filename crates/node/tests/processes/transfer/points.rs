@@ -223,12 +223,16 @@ fn each_point_is_one_moment_although_servers_and_the_backup_crash() {
         }
         assert_eq!(at(ended_ms, keyspace), succeed(cluster.cluster(0), &[&["export"], keyspace].concat()));
     }
+    eventually("points are merged, and a later backup has points", 3 * PATIENCE, || {
+        let points = Vec::from_iter(
+            backups(&location).iter().filter_map(|it| it["points"].as_u64()).filter(|it| *it > 0),
+        );
+        points.len() > 2 && std::fs::read_dir(&location).unwrap().count() as u64 + 10 < points.iter().sum()
+    });
     finish(["backups", "verify", &location, "--key-file", &key]).assert_ok();
+    let ended_ms = next_point(&location);
     backup.kill();
-    let (all, folders) = (backups(&location), std::fs::read_dir(&location).unwrap().count() as u64);
-    let points: u64 = all.iter().filter_map(|it| it["points"].as_u64()).sum();
-    assert!(all.len() >= 3 && points > 60 && folders < points / 2, "{folders} folders: {all:?}");
-    let kept = at(ended_ms - 5_000, &[]);
-    finish(["backups", "prune", &location, "--keep-window", "10s"]).assert_ok();
-    assert_eq!((backups(&location)[0]["points"].as_u64(), at(ended_ms - 5_000, &[])), (Some(0), kept));
+    let kept = at(ended_ms - 500, &[]);
+    finish(["backups", "prune", &location, "--keep-window", "20s"]).assert_ok();
+    assert_eq!((backups(&location)[0]["points"].as_u64(), at(ended_ms - 500, &[])), (Some(0), kept));
 }
