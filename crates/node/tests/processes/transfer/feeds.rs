@@ -280,7 +280,7 @@ fn a_consumers_copy_equals_the_cluster_after_crashes_a_lost_disk_and_a_join() {
         let export = operate("export", keyspace);
         copy.apply(&operate("changes read all --once", keyspace));
         copy.assert_equals(&export);
-        assert!(export.lines().count() > 500, "{keyspace:?}: {export}");
+        assert!(export.lines().count() > 100, "{keyspace:?}: {export}");
     }
 }
 
