@@ -178,8 +178,8 @@ fn a_write_from_below_the_floor_is_refused() {
             lab.set(writer, ALL);
             let cuts = [late, owners[2], reader].map(|to| (to, lab.cut(writer, to)));
             lab.write_unsynced(&[writer]);
-            lab.stop(writer, Stop::Power);
             [frames, _, _] = cuts.map(|(to, cut)| lab.world.network.heal(writer - 1, to - 1, cut, 0).1);
+            lab.stop(writer, Stop::Power);
             lab.world.servers[writer - 1].disk_slowness = 1;
             lab.start(writer);
         });
@@ -227,6 +227,8 @@ fn a_flush_of_a_namespace_is_delivered() {
         lab.consume(2, namespace);
         lab.run(namespace, &Vec::from_iter((0..600).map(|at| format!("SET k{at} v"))).join("; "));
         lab.run(namespace, "FLUSHDB; SET k1 new");
+        lab.wait_ms(4 * FINAL_MS);
+        assert!(lab.world.feeds.all[0].changes < 610, "the flush has left tombstones");
     });
 }
 

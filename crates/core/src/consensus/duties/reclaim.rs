@@ -10,6 +10,7 @@ use crate::{
     consensus::run::pace::is_full,
     knob,
     limits::DEFAULT_TIMEOUT_MS,
+    local::replica::arrivals::Arrivals,
     local::replica::{Context, FlushMarkers, FlushRemovals, KnownFlushes},
     operations::rmw::{RmwOp, RmwRequest},
     operations::roles::duty_holder,
@@ -38,6 +39,8 @@ const CHECK_MS: u64 = 1_000;
 const CHECKS_PER_SEARCH: u64 = 30;
 /// How long tombstones wait for a removal to begin, in milliseconds. A removal needs a GC round, which any owner can hold up.
 const REMOVAL_WAIT_MS: u64 = 10_000;
+/// The same under a change feed, whose acknowledged floor follows up to a minute later.
+const HELD_REMOVAL_WAIT_MS: u64 = 120_000;
 
 fn page_limit() -> PageLimit {
     PageLimit { records: 8 * REQUEST_KEYS.get(), bytes: 2 << 20 }
@@ -165,10 +168,15 @@ impl FlushReclaimer {
                 && marker.unreclaimed().next().is_some()
                 && let Some(cutoff) = marker.last_cutoff()
             {
+                let wait_ms = if Arrivals::hold(slot, cx).0 < u64::MAX {
+                    HELD_REMOVAL_WAIT_MS
+                } else {
+                    REMOVAL_WAIT_MS
+                };
                 if !FlushRemovals::is_expected(slot, &marker, cx) {
                     self.awaiting_removal.remove(&slot);
                 } else if cx.now.mono_ms
-                    < *self.awaiting_removal.entry(slot).or_insert(cx.now.mono_ms + REMOVAL_WAIT_MS)
+                    < *self.awaiting_removal.entry(slot).or_insert(cx.now.mono_ms + wait_ms)
                 {
                     continue;
                 }
