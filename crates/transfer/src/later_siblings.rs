@@ -4,18 +4,31 @@
 //! of a write that came between, so the key is read before and after each step, and the added values are then deleted again.
 
 use crate::{
-    Entry, Key, Kind, ReplyError, Result, Sibling, Value,
+    Cluster, Entry, Key, Kind, ReplyError, Result, Sibling, Value,
     entry::now_ms,
+    foreign::{field, number},
     pipelines::{Pipeline, Pipelines},
     reader::parse_sibling,
     retry::{Retry, Setback},
 };
 use clockwise_commands::limits::UNPAGED_BYTES;
 use clockwise_wire::resp::Reply;
+use std::{collections::BTreeSet, time::Duration};
 
 pub(crate) const STRICT_QUORUM: [&[u8]; 3] = [b"W", b"QUORUM", b"STRICT"];
 /// A server may hide a value this long before another one does.
 const CLOCK_SKEW_MS: u64 = 1_000;
+
+/// False if all members have run for this long, and none has got a causal write.
+pub(crate) fn may_have_causal_writes(cluster: &Cluster, span: Duration) -> bool {
+    let infos = cluster.ask_each(|client| client.text(&["INFO", "server", "clockwise"]));
+    let is_clear = |info: &&String| {
+        number(info, "has_causal_writes") == Some(0)
+            && number(info, "uptime_in_seconds") >= Some(span.as_secs())
+    };
+    let clear = BTreeSet::from_iter(infos.values().filter(is_clear).map(|info| field(info, "node_id")));
+    infos.values().filter_map(|info| number(info, "members")).max() != Some(clear.len() as u64)
+}
 
 /// Whether no server can have found the value expired so far.
 pub(crate) fn is_surely_live(sibling: &Sibling, clock_offset_ms: i64) -> bool {

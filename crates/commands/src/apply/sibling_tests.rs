@@ -24,6 +24,7 @@ fn is_replaced(words: &[&str], at: usize) -> bool {
     let has = |word| words.contains(&word);
     match words[0] {
         "del" | "unlink" | "mset" => true,
+        "cw.put" => has("REPLACE"),
         "set" => !has("GET") && !has("IFEQ"),
         "setex" | "psetex" | "restore" | "restore-asking" | "geosearchstore" | "zrangestore" => at == 1,
         "sdiffstore" | "sinterstore" | "sunionstore" | "zdiffstore" | "zinterstore" | "zunionstore" => {

@@ -33,7 +33,8 @@ impl CommandSpec {
 #[cfg(test)]
 mod tests {
     /// A command stands for its subcommands.
-    const REFUSED: &str = "acl|deluser acl|log acl|setuser client|pause client|unpause cw.backup cw.change cw.config \
+    const REFUSED: &str = "acl|deluser acl|log acl|setuser client|pause client|unpause cw.backup cw.change \
+        cw.changes|add cw.changes|remove cw.config \
         cw.force-complete cw.identify cw.install cw.keys cw.meet cw.namespace cw.policy cw.prove cw.scale cw.snapshot cw.status \
         cw.verify";
 

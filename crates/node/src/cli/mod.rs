@@ -144,7 +144,11 @@ pub fn run() -> ExitCode {
 }
 
 fn run_command(command: Command) -> out::CommandResult {
-    let heaps = if matches!(command, Command::Start(_)) { arenas::limit()? } else { None };
+    let heaps = match command {
+        Command::Start(_) => arenas::limit(false)?,
+        Command::Backup(_) | Command::Restore(_) => arenas::limit(true)?,
+        _ => None,
+    };
     signals::end_process_1_on_stop()?;
     let moves_keys = matches!(
         command,

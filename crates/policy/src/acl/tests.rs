@@ -176,6 +176,10 @@ fn a_first_argument_rule_limits_the_databases() {
 #[test]
 fn every_cw_command_is_for_keys_connections_or_administrators() {
     for spec in all_specs().filter(|spec| spec.name.starts_with("cw.")) {
+        // It runs only with a subcommand, and those are of two kinds.
+        if spec.name == "cw.changes" {
+            continue;
+        }
         let kinds = [Category::Read, Category::Write, Category::Connection, Category::Admin];
         // The releases have these two in `@connection`. The roles take them out with `-@admin`.
         let expected = if ["cw.status", "cw.identify"].contains(&spec.name) { 2 } else { 1 };

@@ -154,7 +154,6 @@ function feeds({ feeds }) {
 		["Feed", ({ name }) => name],
 		["Namespace", ({ namespace }) => namespace ?? "None"],
 		["Lag", ({ lag_ms, ended }) => (ended === null ? duration(lag_ms) : marked("bad", `Ended: ${ended}`))],
-		["Kept for", ({ keep_ms }) => duration(keep_ms)],
 	]);
 	return card("Change feeds", null, rows);
 }

@@ -15,14 +15,15 @@ use bytes::Bytes;
 use clockwise_core::{
     limits::OPERATIONS,
     protocol::request::{
-        AttemptKind, Detail, FastOutcome, Level, ListRequest, Op, Outcome, ReadAnswer, Rejected, Request,
-        Ticket,
+        AttemptKind, Basis, Detail, FastOutcome, Level, ListRequest, Op, Outcome, ReadAnswer, Rejected,
+        Request, Ticket,
     },
     records::slot::Slot,
     requests::snapshot::SnapshotQuery,
     shard::CheckedGets,
 };
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 impl Driver {
     /// Sends a request to the shard that owns the key. The outcome goes to `requester`, which needs this much `detail`.
@@ -39,6 +40,11 @@ impl Driver {
         requester: Requester,
         request: Request,
     ) -> ReplySize {
+        if matches!(request.op, Op::Set { basis: Basis::Causal(_), .. })
+            && !self.shared.has_causal_writes.load(Ordering::Relaxed)
+        {
+            self.shared.has_causal_writes.store(true, Ordering::Relaxed);
+        }
         let is_overloaded = self.in_flight.len() >= OPERATIONS;
         let large = match &request.op {
             Op::Set { value, .. } if value.len() >= LARGE_BYTES => {

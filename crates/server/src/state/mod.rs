@@ -102,6 +102,8 @@ pub(crate) struct Shared {
     pub(crate) policy: policy::PolicyCopy,
     /// How far each running change feed has come, by its id.
     pub(crate) feeds: Published<BTreeMap<u64, FeedProgress>>,
+    /// Whether a client has sent this process a write that may add a sibling. Restores ask for it.
+    pub(crate) has_causal_writes: std::sync::atomic::AtomicBool,
     pub(crate) pubsub: pubsub::PubSub,
     pub(crate) sentinel: sentinel::SentinelBoard,
     topology: Published<Option<Arc<Topology>>>,
@@ -188,6 +190,7 @@ impl Shared {
             logins: logins::Logins::new(&settings),
             audit: audit::Audit::default(),
             feeds: Published::default(),
+            has_causal_writes: false.into(),
             pubsub: pubsub::PubSub::default(),
             sentinel: Default::default(),
             stop_turn: Default::default(),

@@ -13,7 +13,7 @@ use std::{
 
 /// The variable that glibc reads, and the number of heaps.
 const ARENAS: (&str, &str) = ("MALLOC_ARENA_MAX", "2");
-/// Where memory is scarce, a block of this size gets a mapping of its own, so that it leaves no gap in a heap.
+/// Where memory is scarce, and in the tools that move data, a block of this size gets a mapping of its own, so that it leaves no gap in a heap.
 const MAPPED_BLOCKS: (&str, &str) = ("MALLOC_MMAP_THRESHOLD_", "1048576");
 /// Holds the id of a process that has already executed itself again, to prevent an endless loop. For a program with
 /// more rights than its user, for example by a file capability, the system removes glibc's variable from the
@@ -25,8 +25,8 @@ const REEXECUTED_PID: &str = "CLOCKWISE_BEGUN_ANEW";
 ///
 /// Returns the reason if they could not be set and the process can go on without them. An error means that the
 /// process must exit.
-pub fn limit() -> Result<Option<&'static str>, String> {
-    let wanted = [Some(ARENAS), crate::settings::is_memory_scarce().then_some(MAPPED_BLOCKS)];
+pub fn limit(is_tool: bool) -> Result<Option<&'static str>, String> {
+    let wanted = [Some(ARENAS), (is_tool || crate::settings::is_memory_scarce()).then_some(MAPPED_BLOCKS)];
     let missing = Vec::from_iter(wanted.into_iter().flatten().filter(|it| env::var_os(it.0).is_none()));
     if !cfg!(target_env = "gnu") || missing.is_empty() {
         return Ok(None);

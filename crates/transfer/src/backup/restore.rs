@@ -18,13 +18,13 @@ use super::{
 use crate::{
     Cluster, Entry, Pace, Progress, Writer,
     evictions::EvictionWatch,
-    later_siblings::is_surely_live,
+    later_siblings::{is_surely_live, may_have_causal_writes},
     reader::ReadOptions,
     writer::{RefusedKeys, WriteOptions, Written},
 };
 use bytes::Bytes;
 use clockwise_wire::glob::Pattern;
-use std::{cell::Cell, collections::BTreeSet};
+use std::{cell::Cell, collections::BTreeSet, time::Instant};
 
 /// What to restore, and how.
 #[derive(Clone, Debug, Default)]
@@ -97,8 +97,11 @@ pub fn restore(
     if options.with_users && options.new_name.is_some() {
         return Err("users keep their namespace, so --with-users cannot go with --into".to_owned().into());
     }
-    let backup =
-        Restorable { saved: SavedCluster::open(location, &options.choice)?, pace: options.pace.clone() };
+    let backup = Restorable {
+        saved: SavedCluster::open(location, &options.choice)?,
+        pace: options.pace.clone(),
+        began: Instant::now(),
+    };
     let (summary, json, only) =
         (backup.saved.summary(), backup.saved.policy()?, options.namespace.as_deref());
     let saved = namespaces_in(&json)?;
@@ -184,6 +187,7 @@ struct Survey {
 pub(super) struct Restorable<'a> {
     pub(super) saved: SavedCluster<'a>,
     pub(super) pace: Pace,
+    pub(super) began: Instant,
 }
 
 impl Restorable<'_> {
@@ -331,7 +335,8 @@ impl Restorable<'_> {
         written: &mut Written,
     ) -> Result<()> {
         // A namespace has no siblings.
-        let is_reviewed = |it: &SavedKeyspace| refused.keys > 0 || it.is_none() && written.keys > 0;
+        let may_have_siblings = written.keys > 0 && may_have_causal_writes(cluster, self.began.elapsed());
+        let is_reviewed = |it: &SavedKeyspace| refused.keys > 0 || it.is_none() && may_have_siblings;
         let reviewed = BTreeSet::from_iter(destinations.keyspaces().filter(is_reviewed));
         if reviewed.is_empty() {
             return Ok(());

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "all of this is test code")]
 
 mod mistakes;
+mod points;
 
 use super::{
     claim::Lease,
@@ -117,7 +118,11 @@ fn at(folder: &Path, secret: Option<&str>) -> Location {
 }
 
 fn restored(location: &Location, choice: &Choice) -> Result<Vec<Entry>> {
-    let backup = Restorable { saved: SavedCluster::open(location, choice)?, pace: Default::default() };
+    let backup = Restorable {
+        saved: SavedCluster::open(location, choice)?,
+        pace: Default::default(),
+        began: std::time::Instant::now(),
+    };
     backup.check([].into(), |_| unreachable!("nothing is compared"), &Progress::default())?;
     backup.saved.entries(&Progress::default())?.collect()
 }
@@ -278,6 +283,7 @@ fn only_a_cluster_with_a_part_of_the_backup_is_not_refused() {
     let backup = Restorable {
         saved: SavedCluster::open(&location, &Choice::default()).unwrap(),
         pace: Default::default(),
+        began: std::time::Instant::now(),
     };
     let passes = |cluster: &Model| {
         let present = |_| {
@@ -505,6 +511,20 @@ fn records_have_their_golden_bytes() {
 /// Each line has an object's name and its bytes: the manifest as text, the others in hex.
 const GOLDEN: &str = include_str!("golden.txt");
 
+/// Returns the last id.
+fn put_golden<'a>(location: &Location, lines: &'a str) -> &'a str {
+    let mut last = "";
+    for (name, text) in lines.lines().filter_map(|line| line.split_once(' ')) {
+        let (id, file) = name.split_once('/').unwrap();
+        location
+            .storage
+            .put(id, file, &unhex(text).unwrap_or_else(|| text.replace('|', "\n").into()))
+            .unwrap();
+        last = id;
+    }
+    last
+}
+
 #[test]
 #[cfg(feature = "zstd")]
 fn the_golden_chain_is_restored_and_a_later_version_is_named() {
@@ -514,20 +534,13 @@ fn the_golden_chain_is_restored_and_a_later_version_is_named() {
     model.entries.insert(golden_entry().key, (golden_entry(), Digest([7; 16])));
     model.entries.remove(&key(4));
     model.set(5);
-    let mut last = "";
-    for (name, text) in GOLDEN.lines().filter_map(|line| line.split_once(' ')) {
-        let (id, file) = name.split_once('/').unwrap();
-        location
-            .storage
-            .put(id, file, &unhex(text).unwrap_or_else(|| text.replace('|', "\n").into()))
-            .unwrap();
-        last = id;
-    }
+    let last = put_golden(&location, GOLDEN);
     assert_eq!(newest(&location).unwrap(), model.state());
     let written = Manifest::open(&location, last).unwrap().encode(location.key.as_ref());
-    assert_eq!(written, fs::read(folder.path().join(last).join(MANIFEST)).unwrap());
+    let stored = fs::read_to_string(folder.path().join(last).join(MANIFEST)).unwrap();
+    assert_eq!(str::from_utf8(&written).unwrap().lines().nth(1), stored.lines().nth(1));
 
-    let later = "clockwise-backup 3\nanything\n";
+    let later = "clockwise-backup 4\nanything\n";
     location
         .storage
         .put(last, MANIFEST, format!("{later}{}\n", object::sha256(later.as_bytes())).as_bytes())

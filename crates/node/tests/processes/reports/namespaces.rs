@@ -32,6 +32,9 @@ fn requests_and_reports_stay_in_one_keyspace() {
         ("PUT /v1/kv/k?w=one", &[&user], 400),
         ("GET /v1/kv/k?level=sloppy", &[&user], 400),
         ("PUT /v1/kv/k", &[&user, "X-Clockwise-Context: AQ"], 400),
+        ("GET /v1/changes/foreign", &[&user], 404),
+        ("GET /v1/changes/foreign?namespace=other", &[&user], 403),
+        ("POST /v1/changes/foreign/ack?namespace=other", &[&user], 403),
         ("GET /v1/keys/search?namespace=other", &[&user], 403),
         ("GET /v1/keys/key?key=foreign&namespace=other", &[&writer], 403),
     ] {
@@ -39,8 +42,12 @@ fn requests_and_reports_stay_in_one_keyspace() {
         assert_eq!(answer.status, status, "{line}: {answer:?}");
     }
     assert_eq!([app.text("SELECT 3"), app.text("GET own"), other.text("GET foreign")], ["OK", "v", "v"]);
-    let is_of_cluster =
-        |path: &&String| path.starts_with("/v1/") && !path.starts_with("/v1/k") && !path.ends_with(".json");
+    let is_of_cluster = |path: &&String| {
+        path.starts_with("/v1/")
+            && !path.starts_with("/v1/k")
+            && !path.starts_with("/v1/changes/")
+            && !path.ends_with(".json")
+    };
     for path in DESCRIPTION["paths"].as_object().unwrap().keys().filter(is_of_cluster) {
         let status = if ["/v1/session", "/v1/namespaces"].contains(&path.as_str()) { 200 } else { 403 };
         assert_eq!(request(&format!("GET {path}"), &[&user]).status, status, "{path}");

@@ -77,7 +77,9 @@ fn blocks_carry_all_types_expiries_and_databases_and_yield_to_clients() {
     let restore = |planned| run_relayed(&cluster, &["restore", "--from", &location], planned);
     restore(vec![("CW.PUT NX", Before("PING")), ("CW.PUT NX", LoseReply)]).assert_says(0, "Restored 10 keys");
     assert_same_lines(&lines_of(&cluster, "PING"), &lines);
-    assert_eq!(restore(vec![("CW.PUT NX", Before("RPUSH {t}l new"))]).code, Some(3));
+    // Only one database has a block of these keys, so the client's write comes before it.
+    let some = ["restore", "--from", &location, "--match", "{t}[hlmsxz]"];
+    assert_eq!(run_relayed(&cluster, &some, vec![("CW.PUT NX", Before("RPUSH {t}l new"))]).code, Some(3));
     assert_eq!([send(&cluster, "LRANGE {t}l 0 -1"), send(&cluster, "DBSIZE")], ["new", "6"]);
 }
 

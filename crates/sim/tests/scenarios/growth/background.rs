@@ -53,7 +53,10 @@ const CASES: [Case; 8] = [
 /// The parts of a shard without a case, and why.
 const EXCEPTIONS: [(&str, &str); 5] = [
     ("pulls rebuilds catch_up", "they copy whole slots; the other cases count their own pulls"),
-    ("snapshots", "a backup lists the digests of all keys, also an incremental one"),
+    (
+        "snapshots feeds",
+        "tools read them; `transfer::points` and `transfer::feeds` of the node's tests measure that",
+    ),
     ("hints", "a stand-in has nothing of a slot but its hints"),
     ("coordinator", "it serves commands, which have their own cases"),
     ("layouts drain judge received ready", "they use no stored data"),

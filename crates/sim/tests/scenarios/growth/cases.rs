@@ -240,5 +240,6 @@ pub const UNMEASURED: &[(&str, &str)] = &[
         "cw.keys cw.keys|hot cw.keys|largest cw.keys|locked cw.keys|search cw.keys|siblings",
         "Redis has no such reports",
     ),
+    ("cw.changes|ack cw.changes|list cw.changes|read", "Redis has no change feeds"),
     ("function|flush lolwut", "they use no key"),
 ];

@@ -230,6 +230,10 @@ fn clockwise(driver: &Driver) -> Lines {
         ("replicas", layout.as_ref().map_or(0, |layout| layout.replicas()).to_string()),
         ("hint_bytes_due", due.map(|it| it.bytes).sum::<u64>().to_string()),
         ("has_uncounted_hints", u8::from(driver.shared.metrics.has_uncounted_hints()).to_string()),
+        (
+            "has_causal_writes",
+            u8::from(driver.shared.has_causal_writes.load(std::sync::atomic::Ordering::Relaxed)).to_string(),
+        ),
         ("incarnation", driver.shared.identity.start_state().incarnation.to_string()),
         ("shards", driver.shared.shards.to_string()),
         ("durability", crate::settings::durability_text(driver.shared.settings.durability).to_owned()),
