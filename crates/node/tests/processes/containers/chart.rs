@@ -76,6 +76,16 @@ fn selects(selector: &Value, labels: &Value) -> bool {
     selector.as_object().unwrap().iter().all(|(name, value)| labels[name] == *value)
 }
 
+fn a_continuous_backup_is_a_deployment(home: &Path) {
+    let values = json!({ "enabled": true, "continuous": true, "keepWindow": "7d", "to": "s3://bucket/shop" });
+    let continuous = Manifests::render(home, &json!({ "backup": values }));
+    let deployment = &continuous.get("Deployment", "backup")["spec"];
+    assert!(selects(&deployment["selector"]["matchLabels"], &deployment["template"]["metadata"]["labels"]));
+    let pod = deployment["template"]["spec"].to_string();
+    assert!(["--continuous", "\"Always\"", "\"7d\""].iter().all(|it| pod.contains(it)), "{pod}");
+    assert!(continuous.0.iter().all(|object| object["kind"] != "CronJob"));
+}
+
 #[test]
 #[ignore = "long: needs helm and kubectl"]
 fn the_chart_passes_lint_and_refuses_bad_values() {
@@ -87,13 +97,7 @@ fn the_chart_passes_lint_and_refuses_bad_values() {
     let all = Manifests::render(home, &all_options());
     let job = &all.get("CronJob", "backup")["spec"]["jobTemplate"]["spec"];
     assert_eq!(job["podFailurePolicy"]["rules"][0]["onExitCodes"]["values"], json!([3]));
-    let values = json!({ "enabled": true, "continuous": true, "keepWindow": "7d", "to": "s3://bucket/shop" });
-    let continuous = Manifests::render(home, &json!({ "backup": values }));
-    let deployment = &continuous.get("Deployment", "backup")["spec"];
-    assert!(selects(&deployment["selector"]["matchLabels"], &deployment["template"]["metadata"]["labels"]));
-    let pod = deployment["template"]["spec"].to_string();
-    assert!(["--continuous", "\"Always\"", "\"7d\""].iter().all(|it| pod.contains(it)), "{pod}");
-    assert!(continuous.0.iter().all(|object| object["kind"] != "CronJob"));
+    a_continuous_backup_is_a_deployment(home);
     let login = json!({ "username": { "name": "m", "key": "u" }, "password": { "name": "m", "key": "p" } });
     let monitored =
         Manifests::render(home, &json!({ "serviceMonitor": { "enabled": true, "basicAuth": login } }));

@@ -43,10 +43,8 @@ fn requests_and_reports_stay_in_one_keyspace() {
     }
     assert_eq!([app.text("SELECT 3"), app.text("GET own"), other.text("GET foreign")], ["OK", "v", "v"]);
     let is_of_cluster = |path: &&String| {
-        path.starts_with("/v1/")
-            && !path.starts_with("/v1/k")
-            && !path.starts_with("/v1/changes/")
-            && !path.ends_with(".json")
+        let is_of_keyspace = path.starts_with("/v1/k") || path.starts_with("/v1/changes/");
+        path.starts_with("/v1/") && !is_of_keyspace && !path.ends_with(".json")
     };
     for path in DESCRIPTION["paths"].as_object().unwrap().keys().filter(is_of_cluster) {
         let status = if ["/v1/session", "/v1/namespaces"].contains(&path.as_str()) { 200 } else { 403 };
