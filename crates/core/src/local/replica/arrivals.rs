@@ -50,7 +50,9 @@ pub(crate) struct CellArrivals {
     pub(crate) asked_ms: Option<u64>,
     /// Stamps, each with the lowest time that has arrived with that stamp or a higher one. Both rise.
     late: VecDeque<(Hlc, Hlc)>,
-    /// For each slot, the highest stamp, and that of the last late arrival.
+    /// The highest stamp so far.
+    top: Hlc,
+    /// For each slot, `top` at its last arrival, and the stamp of its last late one.
     slots: Vec<(Hlc, Hlc)>,
     recent: VecDeque<RecentKey>,
     /// `recent` has all writes with a higher stamp.
@@ -171,13 +173,14 @@ impl Arrivals {
             cell.note_late(stamp, time);
             cell.slots[at].1 = stamp;
         }
-        cell.slots[at].0 = stamp.max(cell.slots[at].0);
+        // The cell's stamp is a bound that needs no load: the slot's own entry is rarely in a cache.
+        cell.top = cell.top.max(stamp);
+        cell.slots[at].0 = cell.top;
         if cell.asked_ms.is_none() {
             cell.dropped = cell.dropped.max(stamp);
             return;
         }
-        let top = cell.recent.back().map_or(stamp, |last| last.top.max(stamp));
-        let recent = RecentKey { stamp, top, time, slot, key: all.keys.of(key) };
+        let recent = RecentKey { stamp, top: cell.top, time, slot, key: all.keys.of(key) };
         all.recent_bytes += recent.bytes();
         cell.recent.push_back(recent);
         while all.recent_bytes > RECENT_BYTES.get()

@@ -13,7 +13,7 @@ use crate::{
 use bytes::Bytes;
 
 /// So many keys are prefetched together, so that their cache misses overlap.
-const PREFETCHED_KEYS: Knob = knob!(PREFETCHED_KEYS, 32, 1..=2);
+pub(crate) const PREFETCHED_KEYS: Knob = knob!(PREFETCHED_KEYS, 32, 1..=2);
 
 /// Stores the records of keys that the slot does not have, up to the first one that is refused, and passes each to `on_stored`. The
 /// caller has checked their stamp (R5). Returns the position that must be flushed, if the log was skipped.

@@ -13,7 +13,7 @@ use crate::{
     knob,
     limits::{FEED_VALUE_BYTES, SNAPSHOT_PAGE_BYTES},
     local::hints::Hints,
-    local::replica::{Context, KnownFlushes},
+    local::replica::{Context, KnownFlushes, bulk::PREFETCHED_KEYS},
     records::storage::{JobId, LoadError, Page, PinnedCell, without_values},
     records::{key, slot::Slot, tree, version::Record},
     time::hlc::Hlc,
@@ -99,6 +99,9 @@ fn list_recent(query: &ChangesQuery, report: &Report, cx: &mut Context<'_>) -> O
     let flushes = selection.namespace.filter(|_| !keys.is_empty()).map(|it| KnownFlushes::of(it.into(), cx));
     let mut rows = Rows::new(query);
     for (at, (slot, key)) in keys.iter().enumerate() {
+        if at.is_multiple_of(PREFETCHED_KEYS.get()) {
+            keys[at..].iter().take(PREFETCHED_KEYS.get()).for_each(|(slot, key)| cx.prefetch(*slot, key));
+        }
         let Some(sends_values) = role(*slot, query, cx) else { continue };
         let stored = cx.record_in_memory(*slot, key).filter(|it| !it.is_empty())?;
         if !is_flushed(flushes.as_ref().and_then(KnownFlushes::marker), key, &stored)
