@@ -33,7 +33,10 @@ async fn read(State(served): State<Arc<dyn Served>>, head: Parts) -> Result<Resp
     let mut parameters = guard::parameters(&head.uri, &[&FeedQuery::OPTIONS[..], &["namespace"]].concat())?;
     let (namespace, mut query) =
         (viewer.login.namespace(parameters.remove("namespace").as_deref())?, FeedQuery::default());
-    parameters.iter().try_for_each(|(option, text)| query.set(option, text)).map_err(Failure::bad_request)?;
+    for (option, text) in &parameters {
+        let refused = |why| if *option == "from" { bad_position(why) } else { Failure::bad_request(why) };
+        query.set(option, text).map_err(refused)?;
+    }
     let (feeds, name) = feeds_and_name(&*served, &head)?;
     let read = feeds.read(viewer.user(), (namespace, name), query).await.map_err(failure)?;
     let changes = read.lines.join(&b","[..]);
@@ -52,10 +55,14 @@ async fn acknowledge(State(served): State<Arc<dyn Served>>, head: Parts) -> Resu
     let mut parameters = guard::parameters(&head.uri, &["position", "namespace"])?;
     let namespace = viewer.login.namespace(parameters.remove("namespace").as_deref())?;
     let text = parameters.remove("position").ok_or_else(|| Failure::bad_request("`position` is missing"))?;
-    let position = FeedStart::position(&text).map_err(Failure::bad_request)?;
+    let position = FeedStart::position(&text).map_err(bad_position)?;
     let (feeds, name) = feeds_and_name(&*served, &head)?;
     feeds.acknowledge(viewer.user(), (namespace, name), position).await.map_err(failure)?;
     Ok(StatusCode::NO_CONTENT)
+}
+
+fn bad_position(why: &str) -> Failure {
+    Failure::rejected(StatusCode::BAD_REQUEST, "bad_position", why)
 }
 
 fn failure(error: FeedError) -> Failure {
@@ -66,6 +73,6 @@ fn failure(error: FeedError) -> Failure {
         FeedError::Missing(_) => Failure::rejected(StatusCode::NOT_FOUND, "no_such_feed", why),
         FeedError::Lost(_) => Failure::rejected(StatusCode::GONE, "feed_lost", why),
         FeedError::Forbidden => Failure::forbidden(why.to_owned()),
-        FeedError::BadPosition(_) => Failure::bad_request(why),
+        FeedError::BadPosition(_) => bad_position(why),
     }
 }

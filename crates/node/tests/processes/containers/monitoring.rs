@@ -161,7 +161,8 @@ fn prometheus_has_data_for_the_board_and_alerts_when_a_server_is_killed() {
     // Rates and latencies need requests between two scrapes.
     cluster.call_when_able(0, &["SET", "key", "value"]);
     cluster.call_when_able(1, &["GET", "key"]);
-    finish_at(cluster.cluster(0), &["backup", backups.path().join("new").to_str().unwrap()]).assert_ok();
+    finish_at(cluster.cluster(0), &["backup", "--all", backups.path().join("new").to_str().unwrap()])
+        .assert_ok();
     let rules = prometheus.expect_alerts(&[]);
     let of_rules = BTreeSet::from_iter(rules.iter().flat_map(|rule| selectors(text(&rule["query"]))));
     assert!(of_rules.len() >= rules.len(), "{of_rules:?}");

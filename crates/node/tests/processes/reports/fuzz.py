@@ -21,8 +21,8 @@ def filter_failure(
         # These are refusals too. And the limits are in bytes, while a schema counts characters.
         return not isinstance(failure, (AcceptedNegativeData, RejectedPositiveData))
     if isinstance(failure, RejectedPositiveData):
-        # Only a server can make a context, and the highest level and the namespaces depend on the cluster.
-        causes = ('"bad_context"', '"no_such_namespace"', "keys have 3 replicas")
+        # Only a server can make a context or a position, and the highest level and the namespaces depend on the cluster.
+        causes = ('"bad_context"', '"bad_position"', '"no_such_namespace"', "keys have 3 replicas", "range within 0-16383")
         return not any(cause in response.text for cause in causes)
     if isinstance(failure, ServerError):
         # A deadline of a few milliseconds may pass.

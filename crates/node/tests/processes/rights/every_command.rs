@@ -223,7 +223,9 @@ fn reveals_no_other_key(cluster: &TestCluster, target: &mut Target) {
         for address in [cluster.plain(0), cluster.cluster(0)] {
             let reply = Caller::log_in(address, "shop").call_words(&words);
             assert!(!reply.contains(MARK), "{words:?}: {reply}");
-            let needs_all_keys = words[0] == "cw.snapshot" || words[0] == "cw.verify";
+            // An earlier example has added a feed of all keys.
+            let needs_all_keys =
+                ["cw.snapshot", "cw.verify"].contains(&&*words[0]) || words == ["cw.changes", "read", "0"];
             assert!(reply.starts_with("NOPERM") == needs_all_keys || words[0] == "acl", "{words:?}: {reply}");
         }
         if words.iter().any(|word| word.starts_with("reset")) {
