@@ -255,6 +255,12 @@ fn rot() {
 
 #[test]
 #[ignore = "long: all seeds of the profile"]
+fn feeds() {
+    pass(Profile::Feeds);
+}
+
+#[test]
+#[ignore = "long: all seeds of the profile"]
 fn apps_three() {
     pass(Profile::AppsThree);
 }
