@@ -154,6 +154,7 @@ fn prometheus_has_data_for_the_board_and_alerts_when_a_server_is_killed() {
     };
     limit("1000");
     assert_eq!(app.say("SET key value"), ok());
+    assert_eq!(cluster.call_when_able(0, &["CW.CHANGES", "ADD", "search"]), ok());
     let prometheus = Prometheus::start(&cluster, &pki);
     prometheus.expect_data("count(count_over_time(clockwise_ready[5m]) > 1) == 3");
     prometheus.expect_alerts(&["ClockwiseBackupIsOld"]);

@@ -122,9 +122,15 @@ impl FeedConsumers {
                 .any(|it| it.timekeeper.judgement().leapt)
         };
         world.idle = true;
-        while behind(world).is_some() && world.broken.is_none() && world.queue.now_us() < began_us + FINAL_US
-        {
+        // With tiny pages a call delivers one change, so the time counts from the last change. The cap ends endless repeats.
+        let delivered = |world: &World| world.feeds.all.iter().map(|it| it.changes).sum::<u64>();
+        let mut deadline_us = began_us + FINAL_US;
+        while behind(world).is_some() && world.broken.is_none() && world.queue.now_us() < deadline_us {
+            let before = delivered(world);
             world.run_for(500_000);
+            if delivered(world) > before {
+                deadline_us = (world.queue.now_us() + FINAL_US).min(began_us + 10 * FINAL_US);
+            }
         }
         // After its time has jumped ahead, a server vouches for no time for an hour. Changes must arrive all the same.
         if let Some(at) = behind(world).filter(|_| world.broken.is_none() && !rests(world)) {
