@@ -27,6 +27,7 @@ fn run_seeds(profile: Profile, seeds: RangeInclusive<u64>) -> Vec<RunReport> {
     assert!(failed.is_empty(), "{} seeds of {}:\n{}", failed.len(), profile.name(), failed.join("\n"));
     for report in &reports {
         let RunReport { seed, servers, operations, faults, .. } = *report;
+        let profile = profile.base(seed);
         assert!(servers >= 3, "seed {seed} has {servers} servers");
         let least = if profile.has_apps() || profile.has_batches() || profile.has_commands() {
             OPERATIONS / 2
